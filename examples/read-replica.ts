@@ -9,7 +9,6 @@ using serverFolder = temporaryFolder();
 await using server = await Quorate.open({
   directory: serverFolder.path,
   listen: { port: 0 },
-  adminPassword: 'only for this example',
 });
 const primary = await server.openOrCreate('shop');
 await primary.run('CREATE TABLE product (id INTEGER PRIMARY KEY, name TEXT, price REAL)');
@@ -20,8 +19,9 @@ await using quorate = await Quorate.open({ directory: folder.path });
 const replica = await quorate.replica('shop', {
   host: '127.0.0.1',
   port: server.address?.port,
+  // With a server of its own, create a user for the replica: quorate user create replica --grant replication:shop
   username: 'admin',
-  password: 'only for this example',
+  password: server.generatedPassword ?? '',
 });
 
 // The first content is on its way; the position of a write says what to wait for.

@@ -2,10 +2,9 @@
 import { isQuorateError, Quorate } from 'quorate';
 import { temporaryFolder } from './temporary-folder.ts';
 
-const adminPassword = 'only for this example';
 using primaryFolder = temporaryFolder();
 using replicaFolder = temporaryFolder();
-await using server = await Quorate.open({ directory: primaryFolder.path, listen: { port: 0 }, adminPassword });
+await using server = await Quorate.open({ directory: primaryFolder.path, listen: { port: 0 } });
 await using edge = await Quorate.open({ directory: replicaFolder.path });
 
 const primary = await server.openOrCreate('notes');
@@ -13,8 +12,9 @@ await primary.run('CREATE TABLE note (id INTEGER PRIMARY KEY, text TEXT NOT NULL
 const replica = await edge.replica('notes', {
   host: '127.0.0.1',
   port: server.address?.port,
+  // A replica in another program gets a user of its own: quorate user create replica --grant replication:notes
   username: 'admin',
-  password: adminPassword,
+  password: server.generatedPassword ?? '',
 });
 
 /** What a web application does: the token travels with the user, in a cookie or a header. */

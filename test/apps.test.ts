@@ -6,6 +6,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { findFreePorts } from '../demo/free-port.ts';
+import { NodeClient } from '../src/grpc-client/interface.ts';
 import { type AppInstance, startApp } from './app-instance.ts';
 import { until } from './until.ts';
 
@@ -55,14 +56,19 @@ test('a program with Hono and Kysely runs as primary and replica', async (t) => 
   const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-apps-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   const [port = 0] = await findFreePorts('127.0.0.1', [0]);
-  const common = { PASSWORD: 'correct horse' };
+  const adminPassword = 'correct horse';
+  const password = 'the password of the replica';
   const first = await startApp(t, apps, [...conditions, 'notes.ts'], {
-    ...common,
+    ADMIN_PASSWORD: adminPassword,
     DIRECTORY: path.join(folder, 'first'),
     NODE_PORT: String(port),
   });
+  using admin = new NodeClient({ host: '127.0.0.1', port });
+  await admin.login('admin', adminPassword);
+  const permissions = [{ database: 'notes', permission: 'admin' }];
+  await admin.users.create({ user: 'replica', password, sysadmin: false, permissions });
   const second = await startApp(t, apps, [...conditions, 'notes.ts'], {
-    ...common,
+    REPLICA_PASSWORD: password,
     DIRECTORY: path.join(folder, 'second'),
     PRIMARY_PORT: String(port),
   });

@@ -98,7 +98,10 @@ export class Sandbox implements AsyncDisposable {
     symlinkSync(repository, path.join(own, 'quorate'));
     writeFileSync(path.join(this.root, 'package.json'), '{"type": "module"}');
     this.addProgram('node', `exec "${process.execPath}" --conditions=quorate-source "$@"`);
-    this.addProgram('npx', 'program=$1; shift; exec "node_modules/.bin/$program" "$@"');
+    this.addProgram(
+      'npx',
+      '[ "$1" = quorate ] && exec "$@"; program=$1; shift; exec "node_modules/.bin/$program" "$@"',
+    );
   }
 
   /** The environment of commands, whose tokens stay in the folder. */

@@ -1,8 +1,11 @@
 /**
  * Notes with Hono and Kysely. This starts two instances with one folder, and one that has a replica and sends its writes to them:
- *   node notes.ts
- *   PORT=3002 node notes.ts
- *   PORT=3001 DIRECTORY=./replica PRIMARY_PORT=3322 node notes.ts
+ *   export ADMIN_PASSWORD=$(openssl rand -hex 16) REPLICA_PASSWORD=$(openssl rand -hex 16)
+ *   node notes.ts &
+ *   PORT=3002 node notes.ts &
+ *   echo $ADMIN_PASSWORD | npx quorate login admin
+ *   echo $REPLICA_PASSWORD | npx quorate user create replica --grant admin:notes
+ *   ADMIN_PASSWORD= PORT=3001 DIRECTORY=./replica PRIMARY_PORT=3322 node notes.ts
  */
 import process from 'node:process';
 import { serve } from '@hono/node-server';
@@ -16,20 +19,21 @@ interface Schema {
   note: { id: Generated<number>; text: string };
 }
 
-const { PORT = '3000', DIRECTORY = './notes', NODE_PORT = '3322', PRIMARY_PORT, PASSWORD = 'change me' } = process.env;
+const { PORT = '3000', DIRECTORY = './notes', NODE_PORT = '3322', PRIMARY_PORT } = process.env;
+const { ADMIN_PASSWORD, REPLICA_PASSWORD = '' } = process.env;
 const isPrimary = PRIMARY_PORT === undefined;
 
 const quorate = await Quorate.open({
   directory: DIRECTORY,
-  ...(isPrimary && { listen: { port: Number(NODE_PORT) }, adminPassword: PASSWORD }),
+  ...(isPrimary && { listen: { port: Number(NODE_PORT) }, adminPassword: ADMIN_PASSWORD }),
 });
 const database = isPrimary
   ? await quorate.openOrCreate('notes')
   : await quorate.replica('notes', {
       host: '127.0.0.1',
       port: Number(PRIMARY_PORT),
-      username: 'admin',
-      password: PASSWORD,
+      username: 'replica',
+      password: REPLICA_PASSWORD,
       forwardWrites: true,
     });
 const db = new Kysely<Schema>({ dialect: new LibsqlDialect({ client: libsqlClient(database) }) });

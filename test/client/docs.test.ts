@@ -6,7 +6,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { adminPassword } from '../server-process.ts';
+import { shows } from '../server-process.ts';
 import { patienceMs } from '../until.ts';
 import { HandmadeGroup } from './group.ts';
 
@@ -16,6 +16,11 @@ const program = [...page.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, code]) => co
 
 test('the snippets of docs/following-client.md compile, and print what the page says', async (t) => {
   const group = await HandmadeGroup.start(t, []);
+  const password = 'the password of the application';
+  const permissions = [{ database: 'defaultdb', permission: 'write' }];
+  await (await group.primary.client()).users.create({ user: 'app', password, sysadmin: false, permissions });
+  const { commitTxId } = await group.primary.database('systemdb');
+  await Promise.all(group.replicas.map((replica) => replica.until('systemdb', shows(commitTxId))));
   const folder = path.join(group.root, 'docs');
   mkdirSync(path.join(folder, 'node_modules', '@types'), { recursive: true });
   symlinkSync(repository, path.join(folder, 'node_modules', 'quorate'));
@@ -26,7 +31,7 @@ test('the snippets of docs/following-client.md compile, and print what the page 
   writeFileSync(path.join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['program.ts'] }));
   const run = promisify(execFile);
   await run(path.join(repository, 'node_modules', '.bin', 'tsc'), ['-p', '.'], { cwd: folder });
-  const env = { ...process.env, QUORATE_NODES: group.replicas[0]?.httpUrl, QUORATE_PASSWORD: adminPassword };
+  const env = { ...process.env, QUORATE_NODES: group.replicas[0]?.httpUrl, QUORATE_PASSWORD: password };
   const options = { cwd: folder, env, timeout: patienceMs };
   const { stdout } = await run(process.execPath, ['--conditions=quorate-source', 'program.ts'], options);
   const expected = [...program.matchAll(/ \/\/ → (.*)$/gm)].map(([, text]) => text);
