@@ -7,7 +7,11 @@ import { progressExtensionName } from '../src/sqlite/driver/progress-handler.ts'
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 
-const sources = ['src/sqlite/driver/progress-handler.c', 'src/sqlite/capture/native-encoder.c'];
+const sources = [
+  'src/sqlite/driver/progress-handler.c',
+  'src/sqlite/capture/native-encoder.c',
+  'src/sqlite/files/wal-readers.c',
+];
 
 /** Returns the names of what it has written into the folder: nothing on a machine without a C compiler. */
 export function buildExtension(folder: string): string[] {

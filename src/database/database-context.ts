@@ -18,6 +18,7 @@ export interface ApplicationFile {
   readonly path: string;
   /** Where other files are kept that were found at this path. */
   readonly replacedDirectory: string;
+  readonly isUnderRoot: boolean;
 }
 
 /** The log of a database that is not open. */

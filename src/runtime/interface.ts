@@ -33,6 +33,7 @@ export {
   type FileState,
   fileError,
   fileState,
+  isCreatedSince,
   isReadableByOthers,
   isReadOnlyStorage,
   isWritable,

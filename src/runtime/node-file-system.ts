@@ -314,6 +314,12 @@ export function fileState(path: string): FileState | undefined {
   );
 }
 
+/** Whether a file was created after both a time, in milliseconds since 1970, and the start of this process. */
+export function isCreatedSince(path: string, sinceMs: number): boolean {
+  const found = attempt('read', path, () => fs.statSync(path, { throwIfNoEntry: false }));
+  return (found?.birthtimeMs ?? 0) > Math.max(sinceMs, performance.timeOrigin);
+}
+
 /** Whether this process may write to an existing file or folder. */
 export function isWritable(filePath: string): boolean {
   try {

@@ -25,6 +25,8 @@ const recordSchema = v.object({
   use: v.optional(v.object({ walInode: v.optional(v.number()), bootId: v.string(), isCheckpointing: v.boolean() })),
   /** Present once a takeover has begun to apply the end of the log to a changed file. */
   isReplaying: v.optional(v.boolean()),
+  /** Present if the file was deleted, renamed or replaced while the writer had it open. */
+  wasMoved: v.optional(v.boolean()),
   /** Identifies the content after a copy or a change of its owner. Absent for a large file. */
   sha256: v.optional(v.string()),
 });

@@ -45,12 +45,14 @@ export class FileControl {
   /**
    * Makes the file complete and records a clean close. A primary also closes it until the next write.
    * @param options.isFinal whether the file will not be opened again soon
+   * @returns whether a reader has kept the last commits out of the file
    */
-  async release(options: { readonly isFinal: boolean }): Promise<void> {
+  async release(options: { readonly isFinal: boolean }): Promise<{ readonly isIncomplete: boolean }> {
     const { snapshots, client, files } = this.#components;
+    let isIncomplete = false;
     if (!this.isReleased || options.isFinal) {
       await snapshots.awaitCopies({ onlySmall: false });
-      await client().call('releaseFile', options);
+      isIncomplete = (await client().call('releaseFile', options)) === 'incomplete';
     } else if (isUntouched(files.contentDirectory, files.sqlitePath)) {
       // Read-only connections leave an empty WAL.
       removeWal(files.sqlitePath);
@@ -58,5 +60,6 @@ export class FileControl {
     if (options.isFinal) {
       files.saveReplacedContent();
     }
+    return { isIncomplete };
   }
 }

@@ -22,8 +22,8 @@ interface FileGuardOptions {
   readonly log: () => TransactionLog | undefined;
 }
 
-/** `changed`: by another program. `busy`: a reader or an open transaction prevents the close. */
-export type CloseOutcome = 'clean' | 'changed' | 'busy';
+/** `changed`: by another program. `incomplete`: a reader keeps the last commits in the WAL. `busy`: a write prevents the close. */
+export type CloseOutcome = 'clean' | 'changed' | 'incomplete' | 'busy';
 
 interface OpenFile {
   readonly observer: WalObserver;
@@ -151,11 +151,14 @@ export class FileGuard {
   }
 
   /**
-   * Runs a checkpoint, unless its pages would be written into another program's content.
+   * Runs a checkpoint, unless its pages would be written into another program's content, or a reader would let it write only some of them.
    * @param run returns the last transaction in the file, or undefined if the checkpoint is incomplete
    */
   checkpoint(connection: WritingConnection, run: () => number | undefined): number | undefined {
     if (this.#open === undefined || (!this.#isAsLeft() && this.#findChange() !== undefined)) {
+      return undefined;
+    }
+    if (this.#open.observer.hasOlderReader()) {
       return undefined;
     }
     const before = this.#readRecord();
@@ -200,8 +203,11 @@ export class FileGuard {
       this.#recordChange(change, connection);
       return 'changed';
     }
+    if (checkpoint() === undefined) {
+      return 'incomplete';
+    }
     // A commit of another program between the first check and the checkpoint must not be recorded as ours.
-    if (checkpoint() === undefined || this.#findChangeSeenBy(connection) !== undefined) {
+    if (this.#findChangeSeenBy(connection) !== undefined) {
       return 'busy';
     }
     const record = this.#readRecord();
@@ -223,7 +229,11 @@ export class FileGuard {
       }
     }
     if (wasComplete && files.existsSync(contentDirectory)) {
-      this.#writeRecord({ txId: positions.get('applied'), isClosed: true });
+      this.#writeRecord({
+        txId: positions.get('applied'),
+        isClosed: true,
+        ...(kind === 'moved' && { wasMoved: true }),
+      });
     }
     if (wasComplete && kind === 'changed') {
       removeWal(file);

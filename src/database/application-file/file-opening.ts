@@ -1,12 +1,10 @@
 /** What happens to an application file before its database opens. */
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { TransactionLog } from '../../log/interface.ts';
 import { alertFields, refusesWrites } from '../../runtime/interface.ts';
-import type { DatabaseContext } from '../database-context.ts';
 import { contentPath, databaseExists, logPath, readSettings, setContentAside } from '../database-files.ts';
 import type { DatabaseSettings } from '../types.ts';
-import { isUntouched } from './checkpoint-record.ts';
-import { inspectFile } from './file-inspection.ts';
+import { deletedFileError, wasDeleted } from './deleted-file.ts';
+import { isChanged, openLogOf } from './file-inspection.ts';
 import { linkedFile, writeLink } from './file-link.ts';
 import { type FileContext, ifContentOf, placeFile, prepareContent } from './file-placement.ts';
 import { Lineage } from './lineage.ts';
@@ -56,8 +54,11 @@ async function resetChangedCopy(context: FileContext): Promise<boolean> {
     // The file was renamed together with its directory.
     writeLink(contentDirectory, file);
   }
-  if (linked === undefined || isLonePrimary(settings) || !isChanged(context, contentDirectory)) {
+  if (linked === undefined || isLonePrimary(settings) || !isChanged(context, { file, contentDirectory })) {
     return false;
+  }
+  if (settings.group !== undefined && applicationFile.isUnderRoot && wasDeleted(contentDirectory, file)) {
+    throw deletedFileError(file);
   }
   if (settings.group !== undefined && !(await completeBucket(context, settings, contentDirectory))) {
     throw new QuorateError(
@@ -95,32 +96,7 @@ async function completeBucket(
   );
 }
 
-function isChanged(context: FileContext, contentDirectory: string): boolean {
-  const { path: file } = context.applicationFile;
-  if (isUntouched(contentDirectory, file)) {
-    return false;
-  }
-  try {
-    using log = openLogOf(context, contentDirectory);
-    return inspectFile({ file, contentDirectory, log }) !== undefined;
-  } catch (error) {
-    // The writer inspects the file again when the disk accepts writes.
-    if (refusesWrites(error)) {
-      return false;
-    }
-    throw error;
-  }
-}
-
 /** Whether no other copy can be ahead of this one. */
 export function isLonePrimary({ role, group }: DatabaseSettings): boolean {
   return role === 'primary' && group === undefined;
-}
-
-/** Opens the log of a closed database, if it has one. */
-export function openLogOf({ runtime, limits }: DatabaseContext, contentDirectory: string): TransactionLog | undefined {
-  const directory = logPath(contentDirectory);
-  return TransactionLog.exists(runtime.files, directory)
-    ? TransactionLog.open(runtime.files, directory, { segmentSizeBytes: limits.logSegmentBytes }).log
-    : undefined;
 }

@@ -135,7 +135,7 @@ export class WriterCore {
     thaw: () => this.#fileFreeze.thaw(),
     checkpoint: () => this.#checkpoints.checkpoint(),
     checkFile: () => this.#file.guard?.check(),
-    releaseFile: (options) => (this.#fileFreeze.isIdle ? this.#file.release(this.#role, options) : undefined),
+    releaseFile: (options) => (this.#fileFreeze.isIdle ? this.#file.release(this.#role, options) : 'busy'),
     resumeCheckpoints: () => this.#checkpoints.resume(),
     openFeed: (request) => (call) => this.#feeds.open(request, call),
     closeFeed: (feed) => this.#feeds.close(feed),

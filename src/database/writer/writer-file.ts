@@ -49,9 +49,10 @@ export class WriterFile {
   }
 
   /** See `FileControl.release`. */
-  release(role: WriterRole | undefined, options: { readonly isFinal: boolean }): void {
+  release(role: WriterRole | undefined, options: { readonly isFinal: boolean }): CloseOutcome {
     const outcome = this.#recordClose(role?.idleConnection);
-    const closes = outcome !== 'busy' && role instanceof PrimaryRole && role.mayCloseConnection;
+    const closes =
+      (outcome === 'clean' || outcome === 'changed') && role instanceof PrimaryRole && role.mayCloseConnection;
     if (closes) {
       if (outcome === 'clean') {
         // As the last one, the writing connection then deletes the WAL, which saves opening another.
@@ -65,6 +66,7 @@ export class WriterFile {
     if (closes || this.guard?.isReleased) {
       this.guard?.release(options);
     }
+    return outcome;
   }
 
   #recordClose(connection: WritingConnection | undefined): CloseOutcome {

@@ -2,6 +2,7 @@
  * The protocol between the writer of a database, which runs all its writes on one thread, and other threads: requests of clients, calls of
  * the node, replies, and events. A *program* is an application that embeds the node.
  */
+
 import { type MessagePort, receiveMessageOnPort, type Transferable } from 'node:worker_threads';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import type { QuorateError, SerializedError } from '../../errors/interface.ts';
@@ -18,6 +19,7 @@ import type {
   TransactionPragmas,
 } from '../../sqlite/interface.ts';
 import type { MeasuredSpan } from '../../tracing/interface.ts';
+import type { CloseOutcome } from '../application-file/file-guard.ts';
 import type { DirectInvitation, DirectRequest, OpenDirectPort } from '../export/direct-frames.ts';
 import type { WriterPosition } from '../leadership/terms.ts';
 import type { HubLocation, MergeRequest, PullReport } from '../merge/types.ts';
@@ -111,7 +113,7 @@ export interface WriterCalls {
   checkpoint(): number | undefined;
   /** For an application file; see `FileControl`. */
   checkFile(): void;
-  releaseFile(options: { readonly isFinal: boolean }): void;
+  releaseFile(options: { readonly isFinal: boolean }): CloseOutcome;
   /** Opens an inbound stream; answered when it has ended. */
   openFeed(request: { readonly feed: number; readonly start: unknown }): Promise<void>;
   closeFeed(feed: number): void;

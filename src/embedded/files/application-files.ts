@@ -25,6 +25,7 @@ import { FileList } from './file-list.ts';
 import {
   changedCopyProblem,
   ignoredBackupProblem,
+  incompleteFileWarning,
   outsideRootProblem,
   unadoptedChangeProblem,
   unusedFileProblem,
@@ -73,6 +74,7 @@ export class ApplicationFiles implements Disposable {
       const { relativePath } = request;
       const name = relativePath === '' ? applicationFiles.ownName : rootDatabaseName(relativePath);
       await this.#start(name, request);
+      await this.#list?.deleteIfFileIsGone(name);
       await awaitRestored(this.#node, name);
       await this.#node.groups?.creator.settleInterruptedCreation(name);
       const warnings = databases.has(name) ? await this.#reopen(name, request) : await this.#create(name, request);
@@ -312,36 +314,46 @@ export class ApplicationFiles implements Disposable {
     if (managed === undefined || (managed.isInUse && !hasWritten)) {
       return [];
     }
+    this.#list?.noteClosed(name);
     const ofRoot = this.#needingSnapshot.delete(name) ? [managed] : [];
     const uploaded = this.#list === undefined ? this.#node.databases.list() : ofRoot;
     const warnings = await Promise.all(uploaded.map(({ backup }) => backup.flush(uploadWaitMs)));
     const released = this.#release(managed, { isFinal: false });
-    if (managed.isInUse) {
-      await this.#inTime(released);
-    } else {
-      await released;
-    }
-    return [...warnings.flat(), ...(await this.#unadoptedChanges([managed])).map(warningOf)];
+    const ofRelease = (await (managed.isInUse ? this.#inTime(released) : released)) ?? [];
+    return [...warnings.flat(), ...ofRelease, ...(await this.#unadoptedChanges([managed])).map(warningOf)];
   }
 
-  async #release({ openDatabase }: ManagedDatabase, options: { readonly isFinal: boolean }): Promise<void> {
-    if (openDatabase?.applicationFile !== undefined) {
-      this.#node.readers.closeConnections(openDatabase.filePath);
-      await openDatabase.applicationFile.release(options);
+  /** Returns warnings. */
+  async #release(managed: ManagedDatabase, options: { readonly isFinal: boolean }): Promise<readonly string[]> {
+    const { openDatabase } = managed;
+    if (openDatabase?.applicationFile === undefined) {
+      return [];
     }
+    this.#node.readers.closeConnections(openDatabase.filePath);
+    const { isIncomplete } = await openDatabase.applicationFile.release(options);
+    // While other programs of this node have the file open, a reader is no surprise.
+    return isIncomplete && (options.isFinal || !managed.isInUse) ? [incompleteFileWarning(openDatabase.filePath)] : [];
   }
 
   /** Call this when the process is about to end without closing the node. Returns warnings. */
   async releaseAll(): Promise<readonly string[]> {
     const all = this.#node.databases.list();
     const used = all.filter(({ isInUse }) => isInUse);
-    await Promise.allSettled(all.map((managed) => this.#release(managed, { isFinal: true })));
-    return (await this.#unadoptedChanges(used)).map(warningOf);
+    const released = await Promise.all(all.map((managed) => this.#release(managed, { isFinal: true }).catch(() => [])));
+    return [...released.flat(), ...(await this.#unadoptedChanges(used)).map(warningOf)];
   }
 
-  /** Marks in the list of a root which files the program has deleted, so that a restore brings back only the others. */
-  async updateList(): Promise<void> {
-    await this.#queue.run(async () => await this.#list?.update(this.#node.applicationFiles.names));
+  /** Finds the files under a root that the program has deleted, so that neither a restore nor a bucket brings them back. */
+  async updateList(names = this.#node.applicationFiles.names): Promise<void> {
+    const list = this.#list;
+    if (list === undefined) {
+      return;
+    }
+    await this.#queue.run(() => list.update(names));
+    for (const name of names) {
+      // A deletion takes several requests to the bucket, so opens get their turns in between.
+      await this.#queue.run(async () => (this.#schedule.hasEnded ? undefined : await list.deleteIfFileIsGone(name)));
+    }
   }
 
   /** Opens the databases again whose files could not be replaced while another program had them open. */
@@ -390,7 +402,7 @@ export class ApplicationFiles implements Disposable {
       await this.#retryLocked();
       await this.#releaseUnused();
       // A failure shows in the status of the list's database, and a later round tries again.
-      await this.#queue.run(async () => await this.#list?.updateSome()).catch(() => {});
+      await this.updateList(this.#list?.nextRound()).catch(() => {});
       await this.#placeNewFiles().catch(() => {});
     }
   }

@@ -7,11 +7,12 @@ import {
   type Node,
   placeDatabase,
 } from '../../node/interface.ts';
+import { deleteEverywhere } from '../../server/interface.ts';
 import { sqlLiteral } from '../../sqlite/interface.ts';
 import type { HostHandler } from '../host-messages.ts';
 import { awaitRestored } from '../pinned-copy.ts';
 
-/** Number of files that one call of `updateSome` looks for. */
+/** Number of files that one round looks for. */
 const filesPerRound = 100;
 
 /** Maintains the list of the files under a root, from which a restore learns their paths. */
@@ -23,8 +24,9 @@ export class FileList {
   #readTxId: number | undefined;
   /** The listed databases that were not at their paths then, until `placeNewFile` has tried to move them. */
   #unplaced = new Set<string>();
-  /** The databases that `updateSome` has yet to visit. */
+  /** The databases that no round has visited yet. */
   #unvisited: string[] = [];
+  readonly #closed = new Set<string>();
 
   constructor(node: Node, host: HostHandler) {
     this.#node = node;
@@ -102,12 +104,46 @@ export class FileList {
     }
   }
 
-  /** Like `update`, for the next few files. */
-  async updateSome(): Promise<void> {
+  /** A program usually deletes a file right after its close, so the next round looks for it. */
+  noteClosed(name: string): void {
+    this.#closed.add(name);
+  }
+
+  /** The databases for the next call of `update`: those that were just closed, and a few others. */
+  nextRound(): readonly string[] {
     if (this.#unvisited.length === 0) {
       this.#unvisited = [...this.#listed.keys()];
     }
-    await this.update(this.#unvisited.splice(0, filesPerRound));
+    const names = new Set([...this.#closed, ...this.#unvisited.splice(0, filesPerRound)]);
+    this.#closed.clear();
+    return [...names];
+  }
+
+  /**
+   * Deletes a database of a bucket if the program has deleted its file. Otherwise the bucket would bring the file back, for whoever uses
+   * its name next. The backup stays for the retention period.
+   * @throws QuorateError if the bucket does not answer
+   */
+  async deleteIfFileIsGone(name: string): Promise<void> {
+    const node = this.#node;
+    const managed = node.databases.find(name);
+    if (
+      managed === undefined ||
+      managed.isInUse ||
+      !managed.specification.isInGroup ||
+      !node.applicationFiles.has(name)
+    ) {
+      return;
+    }
+    if (!managed.seemsFileDeleted) {
+      return;
+    }
+    // Only the open of a closed database can tell a deletion from the installation of a snapshot.
+    await managed.replaceContent(async () => {}).catch(() => {});
+    if (managed.failure?.code === 'FILE_CHANGED' && managed.seemsFileDeleted) {
+      await deleteEverywhere({ node }, name);
+      await this.#mark(name, { isDeleted: true });
+    }
   }
 
   /** Unloads and marks those of these databases whose files are gone, and undoes that for files that are back. Logs and backups stay. */

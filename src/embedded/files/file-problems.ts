@@ -56,3 +56,7 @@ export function outsideRootProblem(database: string, file: string, root: string)
     hint: `Move the file below the root, or give it settings of its own in ${file}${ownDirectorySuffix}.json.`,
   };
 }
+
+export function incompleteFileWarning(file: string): string {
+  return `${file} lacks its last commits, because another connection is reading it. They are safe in ${file}-wal. Before you copy the file alone, end that read, and open and close the file again.`;
+}

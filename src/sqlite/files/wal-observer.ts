@@ -1,5 +1,6 @@
-import type { DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { nodeFileSystem } from '../../runtime/interface.ts';
+import { hasProgressHandler, loadEntryPoint } from '../driver/progress-handler.ts';
 import { withErrorsOf } from '../driver/sqlite-errors.ts';
 import type { AppliedPosition } from '../driver/types.ts';
 import { hasHiddenTables } from '../tables/hidden-tables.ts';
@@ -25,6 +26,8 @@ export type LastWriter = 'quorate' | 'other' | 'nobody';
 export class WalObserver implements Disposable {
   readonly #db: DatabaseSync;
   readonly #walPath: string;
+  /** Prepared at its first use. */
+  #findOlderReader: StatementSync | undefined;
 
   private constructor(db: DatabaseSync, file: string) {
     this.#db = db;
@@ -34,7 +37,7 @@ export class WalObserver implements Disposable {
 
   /** @throws QuorateError IO_ERROR, DISK_FULL, DATABASE_CORRUPT, DATABASE_LOCKED */
   static open(file: string): WalObserver {
-    const options = { readOnly: true, timeout: defaultBusyTimeoutMs };
+    const options = { readOnly: true, timeout: defaultBusyTimeoutMs, allowExtension: hasProgressHandler() };
     return withErrorsOf(file, () =>
       initializeOrClose(openDatabaseFile(file, options), (db) => new WalObserver(db, file)),
     );
@@ -43,6 +46,23 @@ export class WalObserver implements Disposable {
   /** Undefined if the file has no internal tables. */
   position(): AppliedPosition | undefined {
     return withErrorsOf(this.#db, () => (hasTable(this.#db, stateTable) ? new StateTable(this.#db).read() : undefined));
+  }
+
+  /**
+   * Whether a reader of any process needs a state before the last commit. A checkpoint would then skip the pages that have changed since,
+   * and the file without its WAL would be malformed. Without the extension this is unknown, and false.
+   */
+  hasOlderReader(): boolean {
+    return (
+      hasProgressHandler() &&
+      withErrorsOf(this.#db, () => {
+        if (this.#findOlderReader === undefined) {
+          loadEntryPoint(this.#db, 'sqlite3_wal_readers_init');
+          this.#findOlderReader = this.#db.prepare('SELECT quorate_has_older_reader() AS found');
+        }
+        return this.#findOlderReader.get()?.['found'] === 1;
+      })
+    );
   }
 
   lastWriter(): LastWriter {

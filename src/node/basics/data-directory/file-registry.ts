@@ -65,7 +65,8 @@ export class FileRegistry {
   find(name: string): ApplicationFile | undefined {
     const relativePath = this.#paths.get(name);
     const file = relativePath === undefined ? undefined : this.#resolve(relativePath);
-    return file === undefined ? undefined : { path: file, replacedDirectory: path.join(this.#directory, 'replaced') };
+    const replacedDirectory = path.join(this.#directory, 'replaced');
+    return file === undefined ? undefined : { path: file, replacedDirectory, isUnderRoot: relativePath !== '' };
   }
 
   #resolve(relativePath: string): string | undefined {

@@ -7,6 +7,7 @@ import {
   type DatabaseCopy,
   type DatabaseSettings,
   makeDatabase,
+  removeFileUnderRoot,
   requireFreeBytes,
 } from '../../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
@@ -515,7 +516,12 @@ export class DatabaseCatalog {
 
   /** @param check throws to prevent the deletion; called while nothing else can change the database */
   async delete(name: string, check: (database: ManagedDatabase) => void = () => {}): Promise<void> {
-    await this.#remove(name, check, undefined);
+    await this.#remove(name, { check });
+  }
+
+  /** Like `delete`, for a copy of a database that its group has deleted. The next open would adopt its file again, so that goes too. */
+  async deleteWithFile(name: string): Promise<void> {
+    await this.#remove(name, { isDeletedByGroup: true });
   }
 
   /** Whether the folder of a database has transactions, rows or content that a repair or a rejoin has replaced. */
@@ -529,21 +535,22 @@ export class DatabaseCatalog {
     targetPath: string,
     check: (database: ManagedDatabase) => void = () => {},
   ): Promise<void> {
-    await this.#remove(name, check, targetPath);
+    await this.#remove(name, { check, targetPath });
   }
 
-  /** @param targetPath where its folder is kept; undefined deletes it */
-  async #remove(
-    name: string,
-    check: (database: ManagedDatabase) => void,
-    targetPath: string | undefined,
-  ): Promise<void> {
+  async #remove(name: string, { check = () => {}, targetPath, isDeletedByGroup = false }: Removal): Promise<void> {
     const { directory } = this.#services;
     const database = this.get(name);
     const { databaseId } = database;
     this.checkDeletion(name);
-    this.#refuseForGroup(name, 'deleted', `quorate database delete ${name}`);
+    // A copy that cannot open cannot leave its group either.
+    if (!isDeletedByGroup || database.state !== 'failed') {
+      this.#refuseForGroup(name, 'deleted', `quorate database delete ${name}`);
+    }
     const remove = () => {
+      if (isDeletedByGroup) {
+        removeFileUnderRoot({ ...databaseContext(this.#services, name), applicationFile: database.applicationFile });
+      }
       if (targetPath === undefined) {
         directory.deleteDatabase(name);
       } else {
@@ -612,6 +619,14 @@ export class DatabaseCatalog {
       await this.#services.threads[Symbol.asyncDispose]();
     }
   }
+}
+
+interface Removal {
+  /** Throws to prevent it. */
+  readonly check?: (database: ManagedDatabase) => void;
+  /** Where its folder is kept. Default: it is deleted. */
+  readonly targetPath?: string;
+  readonly isDeletedByGroup?: boolean;
 }
 
 /** A database that a node finds in its folder when it starts. @param mayStayIdle whether it stays closed if it was closed cleanly */

@@ -11,6 +11,7 @@ import {
   type RepairPhase,
   type RepairReport,
   type RepairRequest,
+  seemsDeleted,
   setContentAside,
   toDatabaseFailure,
   type Upstream,
@@ -174,6 +175,11 @@ export class ManagedDatabase {
   /** Present if its SQLite file is at a path that a program has chosen. */
   get applicationFile(): DatabaseContext['applicationFile'] {
     return this.#services.directory.applicationFiles.find(this.name);
+  }
+
+  /** Whether the program seems to have deleted that file. */
+  get seemsFileDeleted(): boolean {
+    return seemsDeleted(this.#context());
   }
 
   /** Size of its SQLite file; 0 while it is neither open nor idle. */

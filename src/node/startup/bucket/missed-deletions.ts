@@ -32,8 +32,10 @@ export async function removeCopiesWithoutGroup(
   for (const { copy } of await findDeleted(backups, deletable.map(identify))) {
     try {
       databases.checkDeletion(copy.name);
-      await copy.update(withoutGroup);
-      await databases.delete(copy.name);
+      if (copy.state !== 'failed') {
+        await copy.update(withoutGroup);
+      }
+      await databases.deleteWithFile(copy.name);
       runtime.logger.warn({ database: copy.name }, 'the database was deleted while this node was away');
     } catch (error) {
       logFailure(runtime, error, copy.name);

@@ -155,7 +155,7 @@ export async function deleteOwnCopy(
 ): Promise<void> {
   const localDatabase = databases.find(database);
   if (localDatabase !== undefined && (wasMember || hexDatabaseId(localDatabase) === databaseId)) {
-    await databases.delete(database).catch(ignoreMissing);
+    await databases.deleteWithFile(database).catch(ignoreMissing);
     await onDeleted(database);
   }
   await new GroupStore(coordinator, database).removeFromDeletedGroup(({ nodeId }) => nodeId === identity.nodeId);

@@ -763,6 +763,10 @@ export class Groups implements AsyncDisposable {
     await membership[Symbol.asyncDispose]();
     // A witness can have a different database with that name.
     const database = databases.isInGroup(name) ? databases.get(name) : undefined;
+    if (database?.state === 'failed' && membership.config?.deleted === true) {
+      // Its settings cannot change, and it is deleted as it is.
+      return;
+    }
     // A released copy is compared with the members before it is deleted.
     if (database !== undefined && membership.config !== undefined && !isReleased) {
       await this.policy.beforeLeaving(database, membership.config);
