@@ -140,6 +140,7 @@ export class BackupChain implements BackupContent {
     const snapshots = [...this.snapshots, ...(snapshot === undefined ? [] : [snapshot])];
     const content = retained({ logs: await mergeLogs(this.#folder, logs, generation), snapshots }, sinceMs);
     const { databaseId } = this.#folder;
+    const origin = renewal.origin ?? this.#manifest?.origin;
     const manifest = {
       generation,
       throughSeq,
@@ -149,6 +150,7 @@ export class BackupChain implements BackupContent {
       logs: content.logs,
       snapshots: withoutInterim(content, snapshotIntervalMs),
       serverId: serverId ?? this.#manifest?.serverId,
+      ...(origin !== undefined && { origin }),
       hasBaseline:
         (generation === 1 && isLogAudited) || this.#manifest?.hasBaseline === true || snapshots.some(isBaseline),
       ...((renewal.keepsFences || this.#manifest?.fences !== undefined) && { fences: this.#fences }),
@@ -178,6 +180,7 @@ interface Renewal {
   readonly snapshot?: StoredSnapshot | undefined;
   /** See `BackupUploaderOptions`. */
   readonly serverId?: string | undefined;
+  readonly origin?: Manifest['origin'];
   readonly isLogAudited?: boolean | undefined;
   /** Whether the backup begins to keep fences, see `Manifest`. Default: only if it does already. */
   readonly keepsFences?: boolean | undefined;

@@ -1,4 +1,5 @@
 import { asQuorateError, type QuorateError } from '../errors/interface.ts';
+import { supersedes } from './backup-origin.ts';
 import { BackupReader, type ReaderOptions } from './backup-reader.ts';
 import { coversBackup, DeletionRecords, deletionsFolder } from './deletion-record.ts';
 import type { ObjectStore, RestorableRange, RestorePoint } from './types.ts';
@@ -22,7 +23,7 @@ export interface StoredBackup {
 }
 
 /** The place can also contain other folders. */
-const databaseIdPattern = /^[0-9a-f]{32}$/;
+export const databaseIdPattern = /^[0-9a-f]{32}$/;
 
 /**
  * All databases in several places, sorted by name, with what can be restored from any of them.
@@ -126,7 +127,10 @@ export async function openBackup(
   { point, serverId, ...options }: BackupWish,
 ): Promise<OpenedBackup> {
   const { found, failures } = await readPlaces(stores, (store) => BackupReader.openAll(store, database, options));
-  const newestFirst = found.toSorted((a, b) => b.newestMs - a.newestMs);
+  const superseded = new Set(found.filter((reader) => found.some((later) => supersedes(later, reader))));
+  const newestFirst = found.toSorted(
+    (a, b) => Number(superseded.has(a)) - Number(superseded.has(b)) || b.newestMs - a.newestMs,
+  );
   const isForeign = (reader: BackupReader) => (reader.serverId ?? serverId) !== (serverId ?? reader.serverId);
   // The id of a server is that of its users' database, which also finds that one in backups that name no server.
   const ownUsers = newestFirst.filter(({ databaseId }) => Buffer.from(databaseId).toString('hex') === serverId);

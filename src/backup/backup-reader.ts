@@ -1,3 +1,4 @@
+import type { Origin } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import {
   decodeRecords,
@@ -77,6 +78,8 @@ export class BackupReader {
   #damaged: readonly DamagedObject[] = [];
   /** See `BackupUploaderOptions`; undefined if an earlier version has written the backup. */
   serverId: string | undefined;
+  /** Undefined for a database that was not restored, and if an earlier version has written the backup. */
+  origin: Origin | undefined;
   /** The result of the last `refresh`, with which an uploader can begin. */
   newest: NewestContent | undefined;
 
@@ -158,6 +161,7 @@ export class BackupReader {
     const endsWithGap = recent.at(-1)?.runs.length === 0;
     this.#damaged = damaged;
     this.serverId = manifest?.serverId;
+    this.origin = manifest?.origin;
     this.#content = { logs, snapshots: manifest?.snapshots ?? [] };
     this.#stretches = [...restorableStretches(this.#content), ...(endsWithGap ? [unreadableEnd] : [])];
   }

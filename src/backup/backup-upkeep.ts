@@ -35,6 +35,7 @@ interface BackupUpkeepOptions
     | 'store'
     | 'retentionClock'
     | 'serverId'
+    | 'origin'
     | 'isLogAudited'
     | 'acks'
   > {
@@ -182,7 +183,9 @@ export class BackupUpkeep implements AsyncDisposable {
     const isLogAudited = this.#options.isLogAudited?.();
     const sinceMs = nowMs - retentionMs;
     const keepsFences = this.#options.acks !== undefined;
-    if (!(await chain.renew({ nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, isLogAudited, keepsFences }))) {
+    const origin = this.#options.origin?.();
+    const renewal = { nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, origin, isLogAudited, keepsFences };
+    if (!(await chain.renew(renewal))) {
       return onReplaced();
     }
     if (finished !== undefined) {

@@ -110,7 +110,8 @@ async function publish(
     const nowMs = retentionClock.nowMs();
     const { retentionMs, snapshotIntervalMs } = settings;
     const serverId = options.serverId?.();
-    if (await chain.renew({ nowMs, sinceMs: nowMs - retentionMs, snapshotIntervalMs, snapshot, serverId })) {
+    const origin = options.origin?.();
+    if (await chain.renew({ nowMs, sinceMs: nowMs - retentionMs, snapshotIntervalMs, snapshot, serverId, origin })) {
       return true;
     }
   }

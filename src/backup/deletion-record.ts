@@ -11,6 +11,9 @@ import type { ObjectStore, SealOptions } from './types.ts';
 /** No database can have this name. */
 export const deletionsFolder = 'quorate.deleted';
 
+/** The expiry of a record that only keeps a database from being restored. */
+export const neverMs = 999_999_999_999_999;
+
 /** What identifies a backup in a store. */
 export interface BackupId {
   readonly database: string;
@@ -98,6 +101,7 @@ export class DeletionRecords {
 
   /** Deletes all objects of a backup, and returns their size in bytes. It can be repeated after an interruption. */
   async eraseBackup({ database, databaseId }: BackupId): Promise<number> {
+    await this.#passOnToAncestors({ database, databaseId });
     const signal = this.#signal;
     const folder = `${database}/${databaseId}/`;
     let erasedBytes = 0;
@@ -109,5 +113,21 @@ export class DeletionRecords {
     }
     await this.#store.deleteFolder?.(folder, signal);
     return erasedBytes;
+  }
+
+  /** Without the backup of a deleted database, those that it has superseded would look current again. They are marked, but never expire. */
+  async #passOnToAncestors({ database, databaseId }: BackupId): Promise<void> {
+    const signal = this.#signal;
+    const ids = await this.#store.folders(`${database}/`, signal);
+    const deletion = ids.length > 1 ? (await this.list({ database, databaseId })).at(-1) : undefined;
+    if (deletion === undefined) {
+      return;
+    }
+    const { origin } = await BackupReader.open(this.#store, database, { ...this.#seal, databaseId, signal });
+    for (const { databaseId: ancestorId, ...end } of origin?.supersedes ?? []) {
+      if (ids.includes(ancestorId)) {
+        await this.add({ ...deletion, databaseId: ancestorId, expiresAtMs: neverMs, end });
+      }
+    }
   }
 }

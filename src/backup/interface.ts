@@ -1,6 +1,7 @@
 /** Public interface of the `backup` layer: continuous backups of databases to folders and S3 buckets, and restores. */
 
 export { listBackups, openBackup, type StoredBackup } from './backup-list.ts';
+export { originFrom } from './backup-origin.ts';
 export { BackupReader, type ReaderOptions } from './backup-reader.ts';
 export { BackupUploader, StandbyBackup } from './backup-uploader.ts';
 export { type VerifyProgress, type VerifyReport, verifyBackup } from './backup-verification.ts';
@@ -8,7 +9,15 @@ export { addBaseline, awaitUpload, type BaselineOptions, baselineState, hasBasel
 export { withRestoreCommand } from './broken-chain.ts';
 export { catchUpWithBackup } from './catch-up.ts';
 export { uploadClosedLog } from './closed-log.ts';
-export { type BackupId, type Deletion, DeletionRecords, deletionSchema, deletionsFolder } from './deletion-record.ts';
+export { type CurrentBackup, findCurrentBackups } from './current-backups.ts';
+export {
+  type BackupId,
+  type Deletion,
+  DeletionRecords,
+  deletionSchema,
+  deletionsFolder,
+  neverMs,
+} from './deletion-record.ts';
 export type { LogRun, Manifest, NewestContent, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
 export { padded } from './objects.ts';
 export { openObjectStore } from './open-store.ts';

@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { originSchema } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 
 /*
@@ -103,6 +104,8 @@ const manifestSchema = v.object({
   databaseId: bytes,
   /** See `BackupUploaderOptions`. Earlier versions do not write it. */
   serverId: v.optional(v.string()),
+  /** Only for a restored database. Earlier versions do not write it. */
+  origin: v.optional(originSchema),
   /** Whether the backup has ever had a baseline snapshot, or has begun with a log that needs none. */
   hasBaseline: v.optional(v.boolean()),
   /** Numbers of the uploads with which the latest primaries began. They are kept, so that a former primary finds its next number taken. */

@@ -4,10 +4,12 @@ import {
   type DatabaseContext,
   type EarlierRecords,
   type HistorySupplier,
+  type Origin,
   RestoredContent,
   requireFreeBytes,
   type SnapshotInbox,
   startNewHistory,
+  writeOrigin,
   type ZoneRule,
 } from '../database/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../errors/interface.ts';
@@ -34,6 +36,8 @@ export interface RestoreOptions {
   readonly statements?: readonly Statement[] | undefined;
   /** Whether it stays a hub, a member or a publication, if it is one. Otherwise it becomes an ordinary database. Default: yes. */
   readonly keepsPart?: ((restored: Database) => Promise<boolean>) | undefined;
+  /** What the backup of the new database will say about its origin. */
+  readonly origin?: Origin | undefined;
   /** Becomes part of its settings. */
   readonly zoneRule?: ZoneRule | undefined;
   /** Runs when the content is complete, before it becomes visible. */
@@ -60,7 +64,7 @@ export async function restoreDatabase(options: RestoreOptions): Promise<RestoreR
   if (files.existsSync(context.directory)) {
     throw new QuorateError('DATABASE_EXISTS', `database ${context.name} already exists`);
   }
-  const work = { ...context, directory: workDirectory, onWriterEnded: undefined };
+  const work = { ...context, directory: workDirectory, onWriterEnded: undefined, applicationFile: undefined };
   const newDatabaseId = random.bytes(16);
   const plan = await fillFromBackup(work, options, newDatabaseId).catch((error) => {
     // The other databases need the space to accept writes again, and a damaged file must not be continued.
@@ -69,6 +73,9 @@ export async function restoreDatabase(options: RestoreOptions): Promise<RestoreR
     }
     throw error;
   });
+  if (options.origin !== undefined) {
+    writeOrigin(work, newDatabaseId, options.origin);
+  }
   {
     await using restored = await Database.open(work);
     if (statements.length > 0) {

@@ -1,4 +1,11 @@
-import type { DatabaseFailure, Lineage, ReplicationSource, SnapshotSource, UploadAcks } from '../database/interface.ts';
+import type {
+  DatabaseFailure,
+  Lineage,
+  Origin,
+  ReplicationSource,
+  SnapshotSource,
+  UploadAcks,
+} from '../database/interface.ts';
 import type { LogPosition, TxId } from '../log/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import type { RecordSummary } from '../sqlite/interface.ts';
@@ -87,6 +94,8 @@ export interface BackupUploaderOptions {
   readonly store: ObjectStore;
   /** Tells servers with the same store apart. */
   readonly serverId?: (() => string | undefined) | undefined;
+  /** Known to the node that has restored the database. */
+  readonly origin?: (() => Origin | undefined) | undefined;
   /**
    * Whether the primary checks that its log has all changes, which earlier versions do not. A backup that begins otherwise needs a
    * baseline snapshot later. Default: yes.

@@ -1,9 +1,11 @@
 /*
  * A place can have several backups of one name. A restored database continues the history of the original under a new id, so its backup
  * supersedes the original's. A database that was created anew, for example on a new machine, continues nothing, however new its backup is.
+ * A backup records its origin (`backup-origin.ts`). Only for one without that record is it guessed here.
  */
 import { isQuorateError } from '../errors/interface.ts';
 import type { LogPosition } from '../log/interface.ts';
+import { idOf, supersedes } from './backup-origin.ts';
 import type { BackupReader } from './backup-reader.ts';
 import type { RestorableRange, RestorePoint } from './types.ts';
 
@@ -58,8 +60,23 @@ export async function findUnrelated(
   return unrelated.length === 0 ? undefined : { chosen: chosen.span, unrelated };
 }
 
-function idOf({ databaseId }: BackupReader): string {
-  return Buffer.from(databaseId).toString('hex');
+/** The backups that one without a recorded origin seems to continue, and that had ended when it began. */
+export async function guessSuperseded(all: readonly BackupReader[]): Promise<ReadonlySet<BackupReader>> {
+  const histories = historiesOf(all);
+  const superseded = new Set<BackupReader>();
+  for (const later of histories.filter(({ reader }) => reader.origin === undefined)) {
+    const others = histories.filter((other) => other !== later);
+    const parent = await guessParent(later, others);
+    if (parent !== undefined && parent.span.toMs <= later.span.fromMs) {
+      superseded.add(parent.reader);
+    }
+  }
+  return superseded;
+}
+
+/** Undefined if nothing can be restored from the backup. */
+export function spanOf(reader: BackupReader): BackupSpan | undefined {
+  return historyOf(reader)?.span;
 }
 
 /** One for each database, from the place where it goes back furthest. */
@@ -86,15 +103,23 @@ async function lineageOf(history: History, all: readonly History[]): Promise<Rea
   const lineage = new Set([history]);
   // The loop also visits what it adds.
   for (const later of lineage) {
-    const parent = await parentOf(
-      later,
-      all.filter((other) => !lineage.has(other)),
-    );
-    if (parent !== undefined) {
+    const others = all.filter((other) => !lineage.has(other));
+    for (const parent of await parentsOf(later, others)) {
       lineage.add(parent);
     }
   }
   return lineage;
+}
+
+async function parentsOf(later: History, others: readonly History[]): Promise<History[]> {
+  const { origin, serverId } = later.reader;
+  if (origin === undefined) {
+    const parent = await guessParent(later, others);
+    return parent === undefined ? [] : [parent];
+  }
+  // A group can write a little more while one member replaces its database, but it never continues both.
+  const isReplaced = ({ span }: History) => span.databaseId === origin.databaseId && span.serverId === serverId;
+  return others.filter((other) => supersedes(later.reader, other.reader) || isReplaced(other));
 }
 
 /**
@@ -102,7 +127,7 @@ async function lineageOf(history: History, all: readonly History[]): Promise<Rea
  * that an older one counts as unrelated, and causes a warning, unless that parent continues it. If that would mean that the restore has
  * dropped transactions, a newer backup is preferred whose missing transactions may have been written before the first snapshot.
  */
-async function parentOf(later: History, others: readonly History[]): Promise<History | undefined> {
+async function guessParent(later: History, others: readonly History[]): Promise<History | undefined> {
   const earlier = others.filter(({ span }) => span.fromMs <= later.span.fromMs);
   const possible: History[] = [];
   for (const history of earlier.toSorted((a, b) => b.span.fromMs - a.span.fromMs)) {
@@ -122,7 +147,7 @@ async function parentOf(later: History, others: readonly History[]): Promise<His
 }
 
 /**
- * Whether a database was restored from a backup. No backup records this, but a restore keeps the numbers and hashes of the transactions,
+ * Whether a database was restored from a backup. A restore keeps the numbers and hashes of the transactions,
  * and begins the term after the last one of the backup. A new database starts with transaction 1.
  */
 async function continues({ first }: History, { reader, span }: History): Promise<boolean> {

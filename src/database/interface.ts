@@ -55,6 +55,7 @@ export { Leadership, type UpdateOptions } from './leadership/leadership.ts';
 export { firstTerm } from './leadership/terms.ts';
 export { ResolverFunction } from './merge/resolver-functions.ts';
 export type { LocalRecords, MergeContext, Merging, PullOptions, PullReport } from './merge/types.ts';
+export { moveOrigin, type Origin, originSchema, readOrigin, writeOrigin } from './origin.ts';
 export { outdatedCopyError, unreachableInstancesHint } from './outdated-copy.ts';
 export { maxHoldMs, OutputGate, rethrowIfUnacknowledged, type Ticket } from './output-gate/output-gate.ts';
 export { ackRuleOf, checkAckSettings, defaultAckSettings } from './primary/acks.ts';

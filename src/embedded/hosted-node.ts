@@ -7,6 +7,7 @@ import {
   type NodeOptions,
   type ProcessExit,
   type RoleEvent,
+  restoreIfEmpty,
   version,
   workFolderOf,
 } from '../node/interface.ts';
@@ -14,6 +15,7 @@ import { connectProcess, type Runtime } from '../runtime/interface.ts';
 import { dialable, GrpcServer, rpcContext, type ServeBeside, Server, type ServerOptions } from '../server/interface.ts';
 import { offerTemporaryFolder } from '../sqlite/interface.ts';
 import { openCertificate } from '../tls/interface.ts';
+import { requireOwnBackup } from './files/backup-owner.ts';
 import type { HostCall, HostCalls, HostHandler, HostReady } from './host-messages.ts';
 import { joinIfNew } from './joining.ts';
 import { NodeHost } from './node-host.ts';
@@ -169,6 +171,10 @@ export class HostedNode implements HostHandler {
       await node.handOverEarly();
       node.stopStreams();
       await server?.close(options.limits.drainTimeoutMs);
+    });
+    await restoreIfEmpty(node, {
+      onlyDatabase: options.ownName === undefined ? undefined : node.applicationFiles.ownName,
+      checkOwner: options.sharesBackupTarget ? (name) => requireOwnBackup(node, name) : undefined,
     });
     await node.start(server && dialable(server.address));
     const opened = opening.move();

@@ -138,6 +138,8 @@ export interface HostOptions extends Pick<QuorateOptions, 'name' | 'listen' | 'a
   readonly backup: OptionValues<typeof backupOptions> | undefined;
   /** Set if the directory is that of a single application file: the name that a new database for it gets. */
   readonly ownName?: string | undefined;
+  /** Whether other files can have a database of that name in the same backup target. */
+  readonly sharesBackupTarget?: boolean | undefined;
   /** See `NodeOptions`. */
   readonly requiredDatabase?: string | undefined;
   readonly hasOnlyReplicas?: boolean | undefined;

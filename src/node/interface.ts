@@ -28,7 +28,6 @@ export { SerialQueue } from './basics/tasks/serial-queue.ts';
 export { snapshotOnPrimary } from './catalog/backup/backup-peers.ts';
 export { backupWithFailedTest, differingBackup, lateBackup } from './catalog/backup/late-backup.ts';
 export { NodeBackups } from './catalog/backup/node-backups.ts';
-export { unrestoredDatabaseWarnings } from './catalog/backup-checks/unrestored-backups.ts';
 export type { ChangeSubscription } from './catalog/changes/change-subscriptions.ts';
 export { consumerStateOf } from './catalog/changes/consumer-state.ts';
 export { multiPrimaryRepairError } from './catalog/databases/copy-repair.ts';
@@ -96,6 +95,7 @@ export {
 } from './requests/administration/publication-administration.ts';
 export { handleSubscribeRequest } from './requests/administration/subscriptions.ts';
 export { compareRows } from './requests/restore/compare-rows.ts';
+export { restoreIfEmpty } from './requests/restore/empty-start.ts';
 export { type BackupWithTerm, LocalArchive, LocalRestorer } from './requests/restore/local-restorer.ts';
 export { RowRecovery } from './requests/restore/past-rows.ts';
 export {

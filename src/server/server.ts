@@ -1,6 +1,6 @@
 import type { HranaLimits } from '../config/interface.ts';
 import type { NodeAddress, NodeOptions } from '../node/interface.ts';
-import { advertisedAddress, EventLoopWatch, HungWriters, Node, version } from '../node/interface.ts';
+import { advertisedAddress, EventLoopWatch, HungWriters, Node, restoreIfEmpty, version } from '../node/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import { checkListening } from '../tls/interface.ts';
 import { type SpanExport, startTracing, type TracingOptions } from '../tracing/interface.ts';
@@ -88,6 +88,7 @@ export class Server implements AsyncDisposable {
       port: options.httpPort,
     });
     resources.defer(() => http.close(0));
+    await restoreIfEmpty(node, { signal });
     await node.start(dialable(grpc.address), dialable(http.address));
     resources.move();
     return new Server({ node, grpc, http, eventLoop, spans, beside });

@@ -71,7 +71,7 @@ test('a server whose machine is gone is restored on an empty one, with its users
   );
 });
 
-test('a server that was started empty on a new machine does not hide the backups of the old one', async (t) => {
+test('a server that has first started without its backup settings does not hide the backups of the old one', async (t) => {
   const fixture = new ServerFixture(t);
   const { url, flags } = backupPlace(fixture.root);
   const fill = async (name: string, id: number) => {
@@ -85,10 +85,9 @@ test('a server that was started empty on a new machine does not hide the backups
   // With equally many transactions, a restored database could continue either backup, and its restores would warn.
   await old.execute(database, 'CREATE TABLE later (a)');
   await command(old, 'backup', 'status', '--wait');
-  assert.doesNotMatch(old.log, /new data folder/);
   await old.stop();
+  await (await fixture.start('moved')).stop();
   const moved = await fill('moved', 2);
-  await until('a warning', () => /starts with a new data folder, but .* has backups of shop\./.test(moved.log));
   const planned = await attempt(moved, 'restore', database, '--dry-run');
   const [, oldId = ''] =
     /^warning: .* does not continue .* quorate restore shop --database-id (\w+)/.exec(planned.stderr) ?? [];

@@ -23,7 +23,7 @@ function setUp(t: TestContext) {
     await run(server, 'database delete zz --yes');
     await until('the backup has expired', () => !has('zz'));
   };
-  return { root: fixture.root, folder, url, start, has, outlastRetention };
+  return { fixture, root: fixture.root, folder, url, start, has, outlastRetention };
 }
 
 async function attempt(server: ServerProcess, line: string) {
@@ -44,13 +44,14 @@ async function createWithBackup(server: ServerProcess, name: string): Promise<st
   return Buffer.from((await server.database(name)).databaseId).toString('hex');
 }
 
-test('a backup outlasts an empty start, the deletion of its successor, and the shorter retention of another server', async (t) => {
-  const { start, has, outlastRetention } = setUp(t);
+test('a backup outlasts an unrelated server, the deletion of its successor, and the shorter retention of another server', async (t) => {
+  const { fixture, start, has, outlastRetention } = setUp(t);
   const first = await start('first');
   const real = await createWithBackup(first, 'shop');
   await createWithBackup(first, 'blog');
   await run(first, 'database delete blog --yes');
   await first.stop();
+  await (await fixture.start('empty')).stop();
   const empty = await start('empty', brief);
   const accidental = await createWithBackup(empty, 'shop');
   await run(empty, 'database delete shop --yes');
@@ -151,8 +152,9 @@ test('deleting an outdated copy keeps the backup that another copy has continued
 });
 
 test('a replica that lacks the id of its primary does not delete its backup', async (t) => {
-  const { start } = setUp(t);
+  const { fixture, start } = setUp(t);
   const id = await createWithBackup(await start('primary'), 'shop');
+  await (await fixture.start('replica')).stop();
   const replica = await start('replica');
   await run(replica, 'database create shop --role replica');
   assert.match((await attempt(replica, `backup delete shop --database-id ${id} --yes`)).stderr, /cannot tell/);

@@ -1,4 +1,4 @@
-/** An application gets its data back from a backup, also after it has started without it. */
+/** An application gets its data back from a backup, also after it has started without that setting. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -28,6 +28,15 @@ function machine(name: string, settings: object = {}): string {
   return file;
 }
 
+/** Like `machine`, but the application has run there without its settings, so that it has an empty database of its own. */
+function unrelatedMachine(name: string, settings: object = {}): string {
+  const file = path.join(folder, name, 'app.db');
+  mkdirSync(path.dirname(file));
+  new Database(file).close();
+  writeFileSync(`${file}-quorate.json`, JSON.stringify({ 'backup-to': url, ...settings }));
+  return file;
+}
+
 /** Runs the application once: it adds a product, and returns all. */
 function addProduct(file: string, name: string): unknown {
   const db = new Database(file);
@@ -43,15 +52,13 @@ before(() => {
   oldId = readdirSync(path.join(folder, 'backups', 'app')).join();
 });
 
-test('a start without the data warns, and its command restores the stopped application', async (t) => {
-  const warning = t.mock.method(process, 'emitWarning', () => {});
-  const file = machine('moved');
+test('a restore replaces the database of a stopped application that has started without its data', async () => {
+  const file = unrelatedMachine('moved');
   assert.equal(addProduct(file, 'Mistake'), 'Mistake');
-  const [, command = ''] = /has a backup .* run: quorate (.*)$/.exec(String(warning.mock.calls[0]?.arguments[0])) ?? [];
-  const { exitCode, stderr } = await quorate(command.replace('URL', url).split(' '));
+  const place = ['--from', url, '--database-id', oldId, '--data-dir', `${file}-quorate`];
+  const { exitCode, stderr } = await quorate(['restore', 'app', ...place, '--as', 'app', '--yes']);
   assert.equal(exitCode, 0, stderr);
   assert.equal(addProduct(file, 'Cup'), 'Teapot,Cup');
-  assert.equal(warning.mock.callCount(), 1);
 });
 
 test('an application can write to a folder that was restored before its first start', async () => {
@@ -71,7 +78,7 @@ test('a new database that went back in its own history is still not taken for th
   for (const name of ['a', 'b', 'c', 'd']) {
     addProduct(first, name);
   }
-  const second = machine('second', { 'backup-to': from });
+  const second = unrelatedMachine('second', { 'backup-to': from });
   addProduct(second, 'Mistake');
   const rollback = await restore(second, '--to-tx', '2', '--as', 'app', '--yes');
   assert.equal(rollback.exitCode, 0, rollback.stderr);
@@ -87,7 +94,7 @@ test('writes before the first snapshot of such a database do not make it a desce
   const old = new Database(machine('long', { 'backup-to': from }));
   old.exec(`CREATE TABLE product (name TEXT); ${"INSERT INTO product VALUES ('Old');".repeat(20)}`);
   old.close();
-  const file = machine('short', { 'backup-to': from });
+  const file = unrelatedMachine('short', { 'backup-to': from });
   addProduct(file, 'Mistake');
   const rollback = await restore(file, '--to-tx', '2', '--as', 'app', '--yes');
   assert.equal(rollback.exitCode, 0, rollback.stderr);
@@ -116,7 +123,7 @@ const secondProcess = `
 test('the connections of a running application continue with the restored database, in all processes', async (t) => {
   t.mock.method(process, 'emitWarning', () => {});
   const [port = 0] = await findFreePorts('127.0.0.1', [0]);
-  const file = machine('running', { port, 'admin-password': adminPassword });
+  const file = unrelatedMachine('running', { port, 'admin-password': adminPassword });
   const db = new Database(file);
   db.function('polite', (text: string) => `${text}!`);
   db.exec("CREATE TABLE product (name TEXT); INSERT INTO product VALUES ('Mistake')");

@@ -64,17 +64,14 @@ test('that also holds if the missing settings have named the key of the bucket',
   await assert.rejects(fixture.startPlain('next', `--backup-to=${fixture.url}`), refusal);
 });
 
-test('a node that has started empty during an outage uploads nothing, and becomes unhealthy', { skip }, async (t) => {
+test('an empty node does not start during an outage, which may hide a coordinator', { skip }, async (t) => {
   const fixture = await usedBucket(t);
   const { toBucket } = await fixture.links('next');
   toBucket.set({ outage: 'refusing' });
   const variables = { QUORATE_BACKUP_TO: await fixture.urlFor('next') };
-  const next = await Container.start(t, fixture, 'next', { variables });
-  assert.equal((await next.get('/health')).status, 200);
-  toBucket.set({ outage: 'none' });
-  await until('it is unhealthy', async () => (await next.get('/health')).status === 503);
-  await next.stop();
-  assert.match(next.output, refusal);
+  const refused = await Container.launch(t, fixture, 'next', { variables });
+  assert.equal(await refused.ready(), false);
+  assert.match(refused.output, /does not start until it can read its backups/);
   assert.deepEqual(await writesOf(fixture, 'next'), []);
 });
 

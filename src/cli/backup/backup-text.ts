@@ -1,3 +1,4 @@
+import { neverMs } from '../../backup/interface.ts';
 import { bytesText, exposureText } from '../../node/interface.ts';
 import type {
   BackupLogEntry,
@@ -128,7 +129,8 @@ export function backupListText(backups: readonly ListedBackup[]): string {
 function unusedBackupsText(backups: readonly ListedBackup[]): string {
   const lines = backups.flatMap(({ database, databaseId, deletedAtMs, expiresAtMs = 0, unused }) => {
     if (deletedAtMs !== undefined) {
-      return `  ${database} ${databaseId}: deleted ${isoTime(deletedAtMs)}, expires ${isoTime(expiresAtMs)}\n`;
+      const expiry = expiresAtMs === neverMs ? 'never expires' : `expires ${isoTime(expiresAtMs)}`;
+      return `  ${database} ${databaseId}: deleted ${isoTime(deletedAtMs)}, ${expiry}\n`;
     }
     return unused ? `  ${database} ${databaseId}: replaced, lost or of another server; never expires\n` : [];
   });

@@ -257,6 +257,7 @@ class OpenFiles {
       ...settings.host,
       bucket: bucketFor(file, settings),
       ownName,
+      sharesBackupTarget: settings.isTargetShared,
       requiredDatabase: isRequired && !hasDatabase(directory) ? (ownName ?? rootDatabaseName(relativePath)) : undefined,
     };
     if (patiently(timeoutMs, () => node.request('useNode', { options, isReplica: settings.upstream !== undefined }))) {

@@ -1,4 +1,4 @@
-import { isRootDirectory, ownFileOf, rootDatabaseName } from '../../config/interface.ts';
+import { isRootDirectory, rootDatabaseName } from '../../config/interface.ts';
 import { type ApplicationFile, checkOtherNames, createInPlace } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
@@ -11,7 +11,6 @@ import {
   SerialQueue,
   standalonePrimary,
   takeOver,
-  unrestoredDatabaseWarnings,
 } from '../../node/interface.ts';
 import { answerInTime, isMountPoint, isWritable, resolveLinks, Schedule } from '../../runtime/interface.ts';
 import { createInGroup } from '../../server/interface.ts';
@@ -177,7 +176,9 @@ export class ApplicationFiles implements Disposable {
       });
     }
     const ofNames = hasContent ? checkOtherNames(file) : [];
-    const ofBackups = upstream === undefined ? await this.#checkBackups(name, request) : [];
+    if (upstream === undefined && request.sharesBackupTarget) {
+      await this.#claimBackup(name);
+    }
     const isInPlace = node.applicationFiles.add(name, relativePath);
     if (!isInPlace) {
       this.#refuseMountedFile(request);
@@ -190,7 +191,7 @@ export class ApplicationFiles implements Disposable {
     } else if (upstream === undefined) {
       await this.#host.handle('ensure', { name });
     }
-    return [...ofNames, ...ofBackups];
+    return ofNames;
   }
 
   /** If only the file is a volume, a database in the data directory would end with its container. @throws QuorateError INVALID_ARGUMENT */
@@ -213,19 +214,13 @@ export class ApplicationFiles implements Disposable {
     }
   }
 
-  /** Returns warnings about earlier backups with the name of a new database. @throws QuorateError INVALID_ARGUMENT */
-  async #checkBackups(name: string, { sharesBackupTarget }: FileRequest): Promise<readonly string[]> {
-    const { backups, options, runtime } = this.#node;
-    const owner = sharesBackupTarget ? await claimBackupName(this.#node, name) : undefined;
-    if (owner === undefined) {
-      return await unrestoredDatabaseWarnings(backups, name, options.directory);
-    }
-    if (runtime.files.existsSync(owner)) {
+  /** @throws QuorateError INVALID_ARGUMENT if another file on this machine is backed up under that name */
+  async #claimBackup(name: string): Promise<void> {
+    const { options, runtime } = this.#node;
+    const owner = await claimBackupName(this.#node, name);
+    if (owner !== undefined && runtime.files.existsSync(owner)) {
       throw sharedBackupError(name, [owner, options.directory]);
     }
-    return [
-      `${name} starts as a new database, but its backup target has a backup of ${ownFileOf(owner)} under that name. If that is the same database, stop the program and restore it. If not, set QUORATE_ROOT; see docs/better-sqlite3.md.`,
-    ];
   }
 
   async #adopt(name: string): Promise<void> {

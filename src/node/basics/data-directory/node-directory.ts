@@ -65,6 +65,7 @@ export interface NodeIdentity {
  *     databases/NAME/leaving    marks the replica of a source that is being removed from its collection
  *     databases/NAME/idle       what is known about a database that was closed cleanly
  *     restoring/NAME/   an unfinished restore
+ *     unrestored        marks a node that has begun to restore all its databases at its start, and lacks some
  *     released/         the files of databases that have moved to other nodes, for a day, and of copies that were set aside
  *     placed            marks a node whose cluster spreads its databases
  *     creating/NAME     marks a database whose creation is not complete
@@ -81,6 +82,7 @@ export class NodeDirectory implements Disposable {
   readonly creations: CreationMarks;
   readonly applicationFiles: FileRegistry;
   readonly deletedDatabases: DeletedDatabases;
+  readonly startRestore: StartRestoreMark;
   #nextWorkNumber = 1;
   #areDatabasesSynced = false;
   #freeSpaceCache = { bytes: 0, untilMs: Number.NEGATIVE_INFINITY };
@@ -90,6 +92,7 @@ export class NodeDirectory implements Disposable {
     this.#runtime = runtime;
     this.#lock = lock;
     this.creations = new CreationMarks(path.join(root, 'creating'), runtime.files);
+    this.startRestore = new StartRestoreMark(root, runtime.files);
     this.applicationFiles = new FileRegistry(root, runtime.files);
     this.deletedDatabases = new DeletedDatabases(path.join(root, 'deleted-ids.json'), runtime);
   }
@@ -378,6 +381,36 @@ export class NodeDirectory implements Disposable {
 
   [Symbol.dispose](): void {
     this.#lock[Symbol.dispose]();
+  }
+}
+
+/** Keeps a node from serving a part of its databases after the restore at its start was interrupted. */
+export class StartRestoreMark {
+  readonly #path: string;
+  readonly #files: FileSystem;
+  #isUnfinished: boolean;
+
+  constructor(root: string, files: FileSystem) {
+    this.#path = path.join(root, 'unrestored');
+    this.#files = files;
+    this.#isUnfinished = files.existsSync(this.#path);
+  }
+
+  get isUnfinished(): boolean {
+    return this.#isUnfinished;
+  }
+
+  /** @throws QuorateError DISK_FULL, IO_ERROR */
+  begin(): void {
+    this.#files.writeFileAtomicSync(this.#path, new Uint8Array());
+    this.#isUnfinished = true;
+  }
+
+  /** @throws QuorateError IO_ERROR */
+  finish(): void {
+    this.#files.removeSync(this.#path);
+    this.#files.syncDirectorySync(path.dirname(this.#path));
+    this.#isUnfinished = false;
   }
 }
 

@@ -12,7 +12,7 @@ import {
   type SealOptions,
 } from '../../../backup/interface.ts';
 import { backupOptions, limitValues } from '../../../config/interface.ts';
-import type { Database } from '../../../database/interface.ts';
+import { type Database, readOrigin } from '../../../database/interface.ts';
 import { QuorateError } from '../../../errors/interface.ts';
 import type { Runtime } from '../../../runtime/interface.ts';
 import type { BackupOptions } from '../../basics/settings/node-options.ts';
@@ -121,6 +121,7 @@ export class NodeBackups implements AsyncDisposable {
       sealer,
       runtime,
       serverId,
+      origin: () => readOrigin({ runtime, directory: database.directory }, database.databaseId),
       settings: this.#settings,
       retentionClock: this.retentionClock,
     };

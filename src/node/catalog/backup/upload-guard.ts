@@ -5,12 +5,12 @@
 import type { ObjectStore, SealOptions } from '../../../backup/interface.ts';
 import { hasCommitLog, readGroupInBucket } from '../../../cluster/interface.ts';
 import { asQuorateError, type ErrorCode, QuorateError } from '../../../errors/interface.ts';
-import { answerInTime, inTime, type Runtime } from '../../../runtime/interface.ts';
+import { inTime, type Runtime } from '../../../runtime/interface.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
 import type { FolderOwner } from './folder-owner.ts';
 
 /** How long a start waits for the first answer of a store, and how long a whole lookup may take, in milliseconds. */
-const startTimeoutMs = 3_000;
+const startTimeoutMs = 10_000;
 const lookupTimeoutMs = 60_000;
 
 /** How long the result of a lookup is used, in milliseconds. Only an upload causes the next one. */
@@ -62,11 +62,6 @@ export class UploadGuard implements Disposable {
     return this.#hold !== undefined;
   }
 
-  /** Why one of the node's own targets was refused at its last lookup, if so. */
-  get refusal(): QuorateError | undefined {
-    return this.#backups.defaultTargets.map((target) => this.#verdicts.get(target)?.refusal).find(Boolean);
-  }
-
   /**
    * Call this before a write to a target. Returns undefined if there is nothing to wait for.
    * @throws QuorateError BACKUP_CONFLICT; BACKUP_UNAVAILABLE, BACKUP_REFUSED, CANCELLED
@@ -89,13 +84,15 @@ export class UploadGuard implements Disposable {
     return unlessAborted(lookup, signal).then(({ refusal }) => refusal && Promise.reject(refusal));
   }
 
-  /** Call this before a node starts without data. A store that does not answer prevents no start. @throws QuorateError as `admit` does */
-  async admitEmptyStart(signal: AbortSignal | undefined): Promise<void> {
+  /** Call this before a node starts without data, also while uploads are held. @throws QuorateError as `admit` does */
+  async admitEmptyStart(signal: AbortSignal = this.#closing.signal): Promise<void> {
     const { defaultTargets, targetStores, runtime } = this.#backups;
     const check = async (target: string) => {
-      const listing = hasCommitLog(await targetStores.open(target), this.#closing.signal);
-      if (await answerInTime(runtime.timers, startTimeoutMs, 'the request', listing).catch(() => false)) {
-        await this.admit(target, signal);
+      const store = await targetStores.open(target);
+      const listing = hasCommitLog(store, AbortSignal.any([signal, this.#closing.signal]));
+      const hasLog = await inTime(runtime.timers, startTimeoutMs, listing, () => silenceError(store));
+      if (hasLog && (await this.#hasCoordinator(store, signal))) {
+        throw foreignCoordinatorError(store);
       }
     };
     await Promise.all(defaultTargets.map(check));
@@ -106,7 +103,7 @@ export class UploadGuard implements Disposable {
     const store = await targetStores.open(target);
     const requests = new AbortController();
     const reading = this.#findRefusal(store, AbortSignal.any([requests.signal, this.#closing.signal]));
-    const late = () => new QuorateError('BACKUP_UNAVAILABLE', `${store.name} does not answer`);
+    const late = () => silenceError(store);
     const refusal = await inTime(runtime.timers, lookupTimeoutMs, reading, late).finally(() => requests.abort());
     const verdict = {
       refusal,
@@ -155,6 +152,10 @@ function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal): Prom
   }
   work.then(resolve, reject);
   return promise.finally(() => signal.removeEventListener('abort', cancel));
+}
+
+function silenceError({ name }: ObjectStore): QuorateError {
+  return new QuorateError('BACKUP_UNAVAILABLE', `${name} does not answer`);
 }
 
 function foreignCoordinatorError({ name }: ObjectStore): QuorateError {

@@ -10,9 +10,12 @@ import {
   type DatabaseContext,
   fillContent,
   keepContent,
+  moveOrigin,
+  type Origin,
 } from '../../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import { type Runtime, Schedule } from '../../../runtime/interface.ts';
+import { hexDatabaseId } from '../../basics/group-config/group-changes.ts';
 import { databaseContext, type NodeServices } from '../services/node-services.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
@@ -98,9 +101,10 @@ export async function replaceDatabase(
   const workPath = services.directory.newWorkPath();
   try {
     await fill({ ...databaseContext(services, name), directory: workPath });
-    const replace = async (_closed: Database | undefined, context: DatabaseContext) => {
+    const replace = async (closed: Database | undefined, context: DatabaseContext) => {
       requireReplaceable();
       findKept = isOfFile ? keepContent(context) : undefined;
+      moveOrigin({ ...context, directory: workPath }, context, endOf(closed));
       adoptContent(context, workPath);
     };
     await swapIn(() => database.replaceContent(replace));
@@ -108,6 +112,15 @@ export async function replaceDatabase(
   } finally {
     services.runtime.files.removeSync(workPath);
   }
+}
+
+/** Where a closed database has ended; nothing if it could not be opened. */
+function endOf(closed: Database | undefined): Origin['supersedes'] {
+  if (closed === undefined) {
+    return [];
+  }
+  const { term, tip } = closed.positions();
+  return [{ databaseId: hexDatabaseId(closed), term, txId: tip }];
 }
 
 /** How long an interrupted restore can be continued, in milliseconds. */

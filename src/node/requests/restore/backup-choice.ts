@@ -24,12 +24,13 @@ export function requireOneServer(database: string, { chosen, unrelated }: Backup
   if (chosen.serverId !== undefined && unrelated.some(isFromOtherServer)) {
     const message = `this place has backups of unrelated databases with the name ${database}`;
     throw new QuorateError('INVALID_ARGUMENT', message, {
-      hint: `A server or application that starts with an empty folder begins a new backup. Choose one: ${databaseIdOptionsText([chosen])}, or ${databaseIdOptionsText(unrelated)}`,
+      hint: `Choose one: ${databaseIdOptionsText([chosen])}, or ${databaseIdOptionsText(unrelated)}`,
     });
   }
 }
 
-function databaseIdOptionsText(spans: readonly BackupSpan[]): string {
+/** The flags that choose one of several backups. */
+export function databaseIdOptionsText(spans: readonly BackupSpan[]): string {
   const named = spans.slice(0, maxListedBackups).map((span) => `--database-id ${span.databaseId} (${spanText(span)})`);
   const others = spans.length > maxListedBackups ? ['an id from: quorate backup list'] : [];
   return [...named, ...others].join(', or ');

@@ -4,18 +4,20 @@
  */
 import {
   type BackupDoubt,
+  type BackupReader,
   type BackupTransaction,
   findUnrelated,
   listBackups,
   type ObjectStore,
   openBackup,
+  originFrom,
   type RestorePoint,
   readZoneRule,
   restoreDatabase,
   verifyBackup,
 } from '../../../backup/interface.ts';
 import type { GroupConfig, PlacementRule } from '../../../cluster/interface.ts';
-import type { Database, DatabaseContext } from '../../../database/interface.ts';
+import type { Database, DatabaseContext, Origin } from '../../../database/interface.ts';
 import { QuorateError } from '../../../errors/interface.ts';
 import type { BackupArchive, BackupRestorer, Receiver } from '../../../grpc-client/interface.ts';
 import type {
@@ -34,6 +36,7 @@ import type {
   VerifyBackupResponse,
 } from '../../../proto/interface.ts';
 import { readMergedTransaction } from '../../../sqlite/interface.ts';
+import { hexDatabaseId } from '../../basics/group-config/group-changes.ts';
 import { requireGroupInZones, zoneRuleOf } from '../../basics/group-config/zone-rules.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
 import { uploadReplacement } from '../../catalog/backup/bucket-backup.ts';
@@ -55,6 +58,8 @@ interface LocalRestorerOptions {
   readonly participatesInGroups?: boolean;
   /** Whether all databases of a server are being restored. Publications then keep their role without a check of their source. */
   readonly isWholeServer?: boolean;
+  /** Whether the user has chosen that server by its id. */
+  readonly isServerChosen?: boolean;
 }
 
 /** Restores databases of a node, running or not. */
@@ -91,12 +96,14 @@ export class LocalRestorer implements BackupRestorer {
     if (request.dryRun) {
       return;
     }
+    const origin = await this.#originOf(request, backup, signal);
     let content: NewContent = { databaseId: '', term: 0 };
     const restoreInto = async (context: DatabaseContext, workDirectory: string) => {
       const { newDatabaseId, newTerm } = await restoreDatabase({
         backup,
         point,
         workDirectory,
+        origin,
         context: { ...context, signal },
         statements: name === systemDatabaseName ? invalidateAllTokensStatements : [],
         zoneRule: databases.isInGroup(name) ? undefined : zoneRuleOf(rule),
@@ -118,6 +125,23 @@ export class LocalRestorer implements BackupRestorer {
       await create(name, async () => void (await restore()), rule);
     }
     await receive({ message: { $case: 'restored', value: { database: name, txId: end.txId, keptIn } } });
+  }
+
+  /** A backup that the user has chosen by its id supersedes all others of its name, so that the next empty start need not ask again. */
+  async #originOf(request: RestoreRequest, backup: BackupReader, signal: AbortSignal | undefined): Promise<Origin> {
+    const { archive, isWholeServer = false, isServerChosen = false } = this.#options;
+    if (this.#nameFor(request) !== request.database) {
+      return originFrom(backup, []);
+    }
+    if (isWholeServer ? !isServerChosen : request.databaseId === '') {
+      return originFrom(backup, [backup]);
+    }
+    // Another backup that cannot be read must not prevent this restore.
+    const others = await archive.open({ ...request, databaseId: '' }, { signal, point: { kind: 'latest' } }).then(
+      ({ candidates }) => candidates.filter((other) => hexDatabaseId(other) !== hexDatabaseId(backup)),
+      () => [],
+    );
+    return originFrom(backup, [backup, ...others]);
   }
 
   /**

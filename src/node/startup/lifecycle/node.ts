@@ -24,7 +24,7 @@ import {
   upstreamSecurity,
 } from '../../../tls/interface.ts';
 import type { FileRegistry } from '../../basics/data-directory/file-registry.ts';
-import { NodeDirectory, type NodeIdentity } from '../../basics/data-directory/node-directory.ts';
+import { NodeDirectory, type NodeIdentity, type StartRestoreMark } from '../../basics/data-directory/node-directory.ts';
 import { lockAfterUnusedNode } from '../../basics/data-directory/unused-mark.ts';
 import { NodeHistory } from '../../basics/history/node-history.ts';
 import { httpUrlOf } from '../../basics/settings/advertised-address.ts';
@@ -211,8 +211,8 @@ export class Node implements AsyncDisposable {
       keyPath: directory.tokenKeyPath,
       auditPath: directory.auditPath,
       adminPasswordPath: directory.adminPasswordPath,
-      systemDatabase: () => this.databases.find(systemDatabaseName)?.openDatabase,
-      isCatchingUp: () => this.#mode.isJoining || isCatchingUp(this.databases.find(systemDatabaseName)),
+      systemDatabase: () => this.#users?.openDatabase,
+      isCatchingUp: () => this.#mode.isJoining || isCatchingUp(this.#users),
     });
   }
 
@@ -244,6 +244,11 @@ export class Node implements AsyncDisposable {
     node = new Node(mode.options, runtime, { directory, backups, signal, mode });
     opening.move();
     return node;
+  }
+
+  /** Nobody logs in while the databases are restored, because one that a user creates meanwhile would take the place of its backup. */
+  get #users(): ManagedDatabase | undefined {
+    return this.startRestore.isUnfinished ? undefined : this.databases.find(systemDatabaseName);
   }
 
   /** Samples the node for its time series of the last hour. */
@@ -432,6 +437,10 @@ export class Node implements AsyncDisposable {
   /** Whether this node waits to join its cluster. Its databases accept no writes, because those of the cluster replace them. */
   get isJoining(): boolean {
     return this.#mode.isJoining;
+  }
+
+  get startRestore(): StartRestoreMark {
+    return this.#directory.startRestore;
   }
 
   get applicationFiles(): FileRegistry {

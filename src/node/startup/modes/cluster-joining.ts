@@ -9,7 +9,10 @@ import { createBackoff, holdsInTime, type Runtime } from '../../../runtime/inter
 import type { NodeIdentity } from '../../basics/data-directory/node-directory.ts';
 import { builtInDatabases, defaultDatabaseName, systemDatabaseName } from '../../basics/settings/database-names.ts';
 import type { NodeOptions } from '../../basics/settings/node-options.ts';
+import type { NodeBackups } from '../../catalog/backup/node-backups.ts';
+import { findStoredDatabases, namesText } from '../../catalog/backup-checks/stored-databases.ts';
 import type { DatabaseCatalog } from '../../catalog/databases/database-catalog.ts';
+import type { ManagedDatabase } from '../../catalog/databases/managed-database.ts';
 import type { Security } from '../../clients/auth/security.ts';
 import { forEachGroup } from '../../topology/groups/each-group.ts';
 import type { Groups } from '../../topology/groups/groups.ts';
@@ -18,6 +21,7 @@ import { findUnreachableQuorumMembers } from '../../topology/peers/group-health.
 /** The parts of a node that joining uses. */
 interface JoiningNode {
   readonly databases: DatabaseCatalog;
+  readonly backups: NodeBackups;
   readonly identity: NodeIdentity;
   readonly options: Pick<NodeOptions, 'limits'>;
   readonly runtime: Runtime;
@@ -100,6 +104,7 @@ async function createGroups(node: JoiningNode, signal: AbortSignal | undefined):
   if (existingGroups.some((group) => group.database === defaultDatabaseName && !findOwnMember(group, identity))) {
     throw new QuorateError('UNAVAILABLE', 'another node is creating the cluster');
   }
+  await refuseEmptyCluster(node, signal);
   const own = databases.namesThatMayGetGroup().filter((name) => !builtInDatabases.has(name));
   const create = async (database: string) => {
     if (!groupedNames.has(database)) {
@@ -113,6 +118,41 @@ async function createGroups(node: JoiningNode, signal: AbortSignal | undefined):
   const names = [...own, systemDatabaseName];
   await forEachGroup({ runtime, signal, activity: 'creating the groups of the cluster' }, names, create);
   return true;
+}
+
+/**
+ * Keeps a node without data from beginning a cluster beside the backups of an earlier one. It restores nothing itself, because the other
+ * nodes would all do the same.
+ * @throws QuorateError BACKUP_CONFLICT, and the errors of `findStoredDatabases`
+ */
+export async function refuseEmptyCluster(node: JoiningNode, signal: AbortSignal | undefined): Promise<void> {
+  const { databases, backups } = node;
+  const isUnused = ({ specification, state }: ManagedDatabase) =>
+    specification.isOriginal && !specification.isInGroup && state === 'open';
+  const isNew = databases.hasOnlyBuiltIn && databases.list().every(isUnused);
+  if (backups.defaultTargets.length === 0 || !isNew || (await namesWithLocalData(node)).length > 0) {
+    return;
+  }
+  // If the coordinator does not answer, only the backups can show that this start is safe.
+  const groups = await node
+    .requireGroups()
+    .listAll()
+    .catch(() => []);
+  if (groups.length > 0) {
+    return;
+  }
+  const stored = await findStoredDatabases(backups, (name) => name !== systemDatabaseName, signal);
+  const ofOthers = [...stored].filter(([, found]) => found.some(({ serverId }) => serverId !== backups.serverId));
+  if (ofOthers.length > 0) {
+    const names = namesText(ofOthers.map(([name]) => name));
+    throw new QuorateError(
+      'BACKUP_CONFLICT',
+      `this node has no data and no group to join, but its backups have ${names}`,
+      {
+        hint: 'If a node has that data, start it and create its groups first. If not, restore into an empty folder: quorate restore --all --from URL --data-dir DIR. For a new cluster, use another backup-to.',
+      },
+    );
+  }
 }
 
 async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, onJoined: () => void): Promise<void> {

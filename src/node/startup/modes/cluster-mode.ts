@@ -11,13 +11,12 @@ import { defaultDatabaseName, systemDatabaseName } from '../../basics/settings/d
 import type { NodeOptions } from '../../basics/settings/node-options.ts';
 import type { ProcessExit } from '../../basics/settings/request-types.ts';
 import type { NodeBackups } from '../../catalog/backup/node-backups.ts';
-import { unrestoredNodeWarnings } from '../../catalog/backup-checks/unrestored-backups.ts';
 import type { DatabaseCatalog } from '../../catalog/databases/database-catalog.ts';
 import type { Security } from '../../clients/auth/security.ts';
 import type { Problem } from '../../status/assess/node-problems.ts';
 import { ensureBuiltInDatabase } from '../../topology/following/replication-flags.ts';
 import type { Groups } from '../../topology/groups/groups.ts';
-import { joinCluster, mustJoin } from './cluster-joining.ts';
+import { joinCluster, mustJoin, refuseEmptyCluster } from './cluster-joining.ts';
 import type { CoordinatorAccess } from './open-groups.ts';
 
 /** What a mode uses of its node. */
@@ -56,8 +55,6 @@ export class ClusterMode implements AsyncDisposable {
   isJoining = false;
   /** The administrator password, if this start has generated one. */
   generatedPassword: string | undefined;
-  /** Whether this start has found no databases, and gets none from a primary. */
-  #hasStartedEmpty = false;
 
   constructor(options: NodeOptions) {
     this.options = options;
@@ -67,8 +64,6 @@ export class ClusterMode implements AsyncDisposable {
   async start(node: ModeHost, steps: StartSteps): Promise<void> {
     const { options, runtime, databases, security } = node;
     this.isJoining = this.mustJoin(node);
-    const isNew = !databases.has(systemDatabaseName) && options.replication.enabled === undefined;
-    let unrestoredBackupWarnings = isNew ? await this.#checkBackupsOfNewNode(node, steps) : [];
     await databases.openAll();
     const builtIn = { options, runtime, databases, isWanted: steps.shouldFollow };
     await ensureBuiltInDatabase(builtIn, systemDatabaseName, systemDatabaseName);
@@ -80,21 +75,10 @@ export class ClusterMode implements AsyncDisposable {
     if (this.isJoining) {
       const isFirstNode = await joinCluster(node, steps.signal);
       this.generatedPassword = isFirstNode ? this.generatedPassword : undefined;
-      // A node that joins gets its data from the cluster, so the cluster's backups need no warning.
-      unrestoredBackupWarnings = isFirstNode ? unrestoredBackupWarnings : [];
       this.isJoining = false;
+    } else if (node.groups !== undefined) {
+      await refuseEmptyCluster(node, steps.signal);
     }
-    for (const warning of unrestoredBackupWarnings) {
-      runtime.logger.warn({}, warning);
-    }
-  }
-
-  /** Returns warnings. @throws QuorateError BACKUP_CONFLICT if the node would start empty beside the databases of a coordinator */
-  async #checkBackupsOfNewNode({ options, databases, backups }: ModeHost, { signal }: StartSteps): Promise<string[]> {
-    this.#hasStartedEmpty = databases.list().length === 0 && options.hasOnlyReplicas !== true;
-    const admission = this.#hasStartedEmpty ? backups.guard.admitEmptyStart(signal) : undefined;
-    const [warnings] = await Promise.all([unrestoredNodeWarnings(backups, databases), admission]);
-    return warnings;
   }
 
   /** Whether the node has to join a cluster before it accepts writes. @throws QuorateError INVALID_ARGUMENT */
@@ -130,14 +114,8 @@ export class ClusterMode implements AsyncDisposable {
   onSystemPrimary(): void {}
 
   /** What is wrong now, beyond what any node can have. */
-  *findProblems({ backups }: ModeHost): Iterable<Problem> {
-    // This start would have been refused if the store had answered in time.
-    const refusal = this.#hasStartedEmpty ? backups.guard.refusal : undefined;
-    if (refusal !== undefined) {
-      const { code, message, hint = '' } = refusal;
-      const text = `this node has started empty, but ${message}`;
-      yield { id: 'empty start', code, text, hint, resolvedText: 'the backup target has no coordinator any more' };
-    }
+  findProblems(_node: ModeHost): Iterable<Problem> {
+    return [];
   }
 
   /** The members of the etcd that the nodes run themselves. */

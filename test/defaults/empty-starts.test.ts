@@ -1,0 +1,182 @@
+/** A node without data and without a coordinator restores its backups, or does not start. */
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import path from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { pathToFileURL } from 'node:url';
+import { Quorate } from '../../src/embedded/interface.ts';
+import { insert, selectNotes, usePlain, Workplace } from '../application-files/workplace.ts';
+import { quorate } from '../command-line.ts';
+import { command, createItems, database, GroupFixture } from '../failover/group-fixture.ts';
+import { nodeSqlite } from '../program.ts';
+import { adminPassword, follow, ServerFixture, type ServerProcess } from '../server-process.ts';
+import { until } from '../until.ts';
+
+/** Adds a note to a file in a program of its own, and returns all notes, or the error. */
+async function addNote(place: Workplace, file: string, text: string, env: Record<string, string> = {}) {
+  const program = `const db = new Database('${place.file(file)}');
+    console.log(db.exec("${insert(text)}").prepare("${selectNotes}").pluck().get());
+    db.close();`;
+  const { stdout, stderr, end } = await place.run(program, { env: { QUORATE_BACKUP_TO: place.backupUrl, ...env } });
+  return end === 0 ? stdout + stderr : `failed: ${stderr}`;
+}
+
+function loseDisk(place: Workplace): void {
+  fs.rmSync(place.file('disk'), { recursive: true });
+}
+
+test('a file follows its data over several lost disks, with both drop-ins', async (t) => {
+  const place = new Workplace(t);
+  assert.equal(await addNote(place, 'disk/app.db', 'a'), 'a');
+  loseDisk(place);
+  assert.equal(await addNote(place, 'disk/app.db', 'b'), 'a,b');
+  loseDisk(place);
+  const program = `import { DatabaseSync } from '${import.meta.resolve(nodeSqlite)}';
+    using db = new DatabaseSync('${place.file('disk/app.db')}');
+    console.log(db.prepare("${selectNotes}").get().notes);`;
+  const { stdout, stderr } = await place.run(program, { env: { QUORATE_BACKUP_TO: place.backupUrl } });
+  assert.equal(stdout, 'a,b', stderr);
+  assert.equal(usePlain(await place.restore()), 'a,b');
+});
+
+test('a file gets neither the backup of another path, nor one beside content of its own', async (t) => {
+  const place = new Workplace(t);
+  await addNote(place, 'disk/app.db', 'a');
+  loseDisk(place);
+  assert.match(await addNote(place, 'other/app.db', 'b'), /^failed: .*the backup of app was made of/s);
+  usePlain(place.file('disk/app.db'), insert('seed'));
+  assert.match(await addNote(place, 'disk/app.db', 'b'), /^failed: .*app has a backup already/s);
+  assert.equal(usePlain(place.file('disk/app.db')), 'seed');
+  fs.rmSync(place.file('disk/app.db'));
+  assert.equal(await addNote(place, 'disk/app.db', 'b'), 'a,b');
+});
+
+test('a root gets its files back, except deleted ones, and completes an interrupted restore', async (t) => {
+  const place = new Workplace(t);
+  const env = { QUORATE_ROOT: place.file('disk') };
+  place.file('disk/users/ada.db');
+  const program = `for (const name of ['ada', 'bob', 'eve']) {
+      new Database('disk/users/' + name + '.db').exec("${insert('a')}").close();
+    }
+    fs.rmSync('disk/users/eve.db');`;
+  await place.run(program, { env: { ...env, QUORATE_BACKUP_TO: place.backupUrl } });
+  assert.equal(await addNote(place, 'outside/app.db', 'a'), 'a');
+  loseDisk(place);
+  usePlain(place.file('disk/users/bob.db'), insert('seed'));
+  assert.match(await addNote(place, 'disk/users/ada.db', 'b', env), /^failed: .*bob\.db is new to this node/s);
+  fs.rmSync(place.file('disk/users/bob.db'));
+  assert.equal(await addNote(place, 'disk/users/ada.db', 'b', env), 'a,b');
+  assert.equal(usePlain(place.file('disk/users/bob.db')), 'a');
+  assert.equal(fs.existsSync(place.file('disk/users/eve.db')), false);
+  assert.equal(fs.readdirSync(place.file('backups/app')).length, 1, 'the file outside of the root is left alone');
+});
+
+test('the library does not start while its store fails, and restores afterwards', async (t) => {
+  const place = new Workplace(t);
+  const open = (name: string) => Quorate.open({ directory: place.file(name), backup: { to: place.backupUrl } });
+  {
+    await using node = await open('first');
+    await (await node.createDatabase('app')).exec(insert('a'));
+  }
+  fs.renameSync(place.file('backups'), place.file('away'));
+  fs.writeFileSync(place.file('backups'), '');
+  await assert.rejects(open('second'), /does not start until it can read its backups/);
+  fs.rmSync(place.file('backups'));
+  fs.renameSync(place.file('away'), place.file('backups'));
+  await using node = await open('second');
+  assert.equal((await (await node.database('app')).get(selectNotes))?.['notes'], 'a');
+});
+
+function servers(t: TestContext) {
+  const fixture = new ServerFixture(t);
+  const folder = path.join(fixture.root, 'backups');
+  const url = pathToFileURL(folder).href;
+  const start = (name: string, ...flags: string[]) => fixture.start(name, `--backup-to=${url}`, ...flags);
+  const restoreAll = (name: string, ...flags: string[]) =>
+    quorate(['restore', '--all', '--from', url, '--data-dir', path.join(fixture.root, name), ...flags]);
+  return { fixture, folder, start, restoreAll };
+}
+
+async function addItem(server: ServerProcess, id: number): Promise<unknown> {
+  await server.execute(database, `INSERT INTO items VALUES (${id}, 'item')`);
+  await command(server, 'backup', 'status', '--wait');
+  return (await server.query(database, 'SELECT group_concat(id) FROM items'))[0]?.[0];
+}
+
+test('a server restores its users too, and refuses once the original has grown, until somebody chooses', async (t) => {
+  const { folder, start, restoreAll } = servers(t);
+  const original = await start('original');
+  await createItems(original);
+  const ada = { user: 'ada', password: adminPassword, sysadmin: false, permissions: [] };
+  await (await original.client()).users.create(ada);
+  await addItem(original, 1);
+  const [originalId = ''] = fs.readdirSync(path.join(folder, 'systemdb'));
+  const second = await start('second');
+  assert.equal(await addItem(second, 2), '1,2');
+  assert.equal((await (await second.client()).users.list()).length, 2);
+  await second.stop();
+  assert.equal(await addItem(original, 3), '1,3');
+  await original.stop();
+
+  await assert.rejects(start('third'), /none of which has all that the others have written/);
+  assert.match((await restoreAll('third')).stderr, /several servers/);
+  assert.equal((await restoreAll('third', '--database-id', originalId)).exitCode, 0);
+  const third = await start('third');
+  assert.equal(await addItem(third, 4), '1,3,4');
+  await third.stop();
+  assert.equal(await addItem(await start('fourth'), 5), '1,3,4,5');
+});
+
+test('a start continues a database that was replaced by an earlier state', async (t) => {
+  const { start } = servers(t);
+  const first = await start('first');
+  await createItems(first);
+  await addItem(first, 1);
+  const { commitTxId } = await first.database(database);
+  await addItem(first, 2);
+  await command(first, 'restore', database, '--to-tx', String(commitTxId), '--as', database, '--yes');
+  await first.stop();
+  assert.equal(await addItem(await start('second'), 3), '1,3');
+});
+
+test('a deleted database comes back neither with a start nor with --all, also after its backup has expired', async (t) => {
+  const { fixture, folder, start, restoreAll } = servers(t);
+  const first = await start('first');
+  await createItems(first);
+  await first.stop();
+  const second = await start('second', '--backup-retention=1s');
+  const beforeDeletion = new Date().toISOString();
+  await command(second, 'database', 'delete', database, '--yes');
+  await until('only the older backup is left', () => fs.readdirSync(path.join(folder, database)).length === 1);
+  await second.stop();
+
+  const { exitCode, stderr } = await restoreAll('all');
+  assert.equal(exitCode, 0, stderr);
+  assert.match(stderr, /shop is left out, because it was deleted/);
+  await restoreAll('earlier', '--to-time', beforeDeletion);
+  await (await start('third')).stop();
+  const hasShop = (name: string) => fs.existsSync(path.join(fixture.root, name, 'databases', database));
+  assert.deepEqual(['all', 'earlier', 'third'].map(hasShop), [false, true, false]);
+});
+
+test('a new replica restores nothing from the location of its primary', async (t) => {
+  const { folder, start } = servers(t);
+  const primary = await start('primary');
+  await createItems(primary);
+  await addItem(primary, 1);
+  const replica = await start('replica', ...follow(primary));
+  assert.equal((await replica.database('systemdb')).role, 'replica');
+  assert.equal(fs.readdirSync(path.join(folder, database)).length, 1);
+});
+
+test('an empty node begins no cluster beside backups, but joins one', async (t) => {
+  const fixture = new GroupFixture(t);
+  const flag = `--backup-to=${pathToFileURL(path.join(fixture.root, 'backups'))}`;
+  const first = await fixture.start('first', flag);
+  await createItems(first);
+  await first.stop();
+  await assert.rejects(fixture.start('lone', flag), /no group to join, but its backups have shop/);
+  await assert.rejects(fixture.start('second', flag, '--join'), /no group to join/);
+  await fixture.start('first', flag, '--join');
+  await fixture.start('second', flag, '--join');
+});
