@@ -67,7 +67,10 @@ const restoreOptions = {
       { placeholder: 'DIR' },
       'Restore into the data directory of a server that is not running. Needs no server.',
     ),
-    all: option.boolean({ default: false }, 'Restore all databases and users of a server; needs --data-dir.'),
+    all: option.boolean(
+      { default: false },
+      'Restore the users of a server, and its databases except deleted ones; needs --data-dir.',
+    ),
   }),
   ...clientOptions,
 } as const;
@@ -155,12 +158,13 @@ async function restoreInto(
     return await restore(context, values, restorer, request);
   }
   const { backups } = await new LocalArchive(node.backups).listWithTerms(request);
-  const { serverId, databases } = chooseServer(backups, request.databaseId);
+  const atMs = request.until?.$case === 'timeMs' ? request.until.value : undefined;
+  const { serverId, databases, deleted } = chooseServer(backups, request.databaseId, atMs);
   const archive = new LocalArchive(node.backups, { serverId });
   if (request.databaseId === '' && serverId !== '') {
     refuseOtherServers(backups, await archive.unrelatedServers(request));
   }
-  const restorer = new LocalRestorer({ archive, node, isWholeServer: true });
+  const restorer = new LocalRestorer({ archive, node, isWholeServer: true, isServerChosen: request.databaseId !== '' });
   for (const database of databases) {
     if (!node.databases.has(database)) {
       await restore(context, values, restorer, { ...request, database, databaseId: '' });
@@ -168,6 +172,10 @@ async function restoreInto(
       context.streams.out(`${database} is already in ${directory}\n`);
     }
   }
+  writeProblems(
+    context.streams,
+    deleted.map((name) => `${name} is left out, because it was deleted. To get it: quorate restore ${name}`),
+  );
 }
 
 /** Shows what is restored, the progress, and the result. */

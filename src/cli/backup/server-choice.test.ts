@@ -43,10 +43,10 @@ test('a server that was restored before is restored without a question, also fro
       backup('systemdb', 'lost', [10, 20]),
       backup('systemdb', 'restored', [30, 40]),
     ];
-    assert.deepEqual(chooseServer(backups, ''), { serverId: 'restored', databases: ['shop', 'systemdb'] });
+    assert.deepEqual(chooseServer(backups, ''), { serverId: 'restored', databases: ['shop', 'systemdb'], deleted: [] });
   }
   const withoutUsers = [backup('shop', '', [10, 20])];
-  assert.deepEqual(chooseServer(withoutUsers, ''), { serverId: '', databases: ['shop'] });
+  assert.deepEqual(chooseServer(withoutUsers, ''), { serverId: '', databases: ['shop'], deleted: [] });
 });
 
 test('the users that nodes had before they joined a group are not taken for a server', () => {
@@ -57,9 +57,21 @@ test('the users that nodes had before they joined a group are not taken for a se
       backup('systemdb', 'group', [11, 20], 4),
       backup('systemdb', 'later', [30, 31]),
     ];
-    assert.deepEqual(chooseServer(backups, ''), { serverId: 'group', databases: ['shop', 'systemdb'] });
+    assert.deepEqual(chooseServer(backups, ''), { serverId: 'group', databases: ['shop', 'systemdb'], deleted: [] });
     const withOwnData = [...backups, backup('crm', owner && 'at the same time', [12, 50])];
     const overlapping = withOwnData.filter(({ serverId }) => serverId !== 'later');
     assert.throws(() => chooseServer(overlapping, ''), { code: 'INVALID_ARGUMENT' });
   }
+});
+
+test('a name is left out if its last database was deleted until the time that is restored', () => {
+  const backups = [
+    { ...backup('erased', 'one', [10, 20]), deletedAtMs: 30 },
+    { ...backup('reused', 'one', [10, 20]), deletedAtMs: 30 },
+    backup('reused', 'one', [40, 50]),
+    backup('systemdb', 'one', [10, 50]),
+  ];
+  const deletedAt = (atMs?: number) => chooseServer(backups, '', atMs).deleted;
+  assert.deepEqual([deletedAt(25), deletedAt(35), deletedAt()], [[], ['erased', 'reused'], ['erased']]);
+  assert.deepEqual(chooseServer(backups, '').databases, ['reused', 'systemdb']);
 });

@@ -7,6 +7,8 @@ interface RestoredServer {
   /** Empty if the place has no users, which are what tells servers apart. */
   readonly serverId: string;
   readonly databases: readonly string[];
+  /** The names that are left out, because a user has deleted the last database with each. */
+  readonly deleted: readonly string[];
 }
 
 interface Server {
@@ -20,9 +22,10 @@ interface Server {
  * Chooses the databases that are restored together. A place can have the backups of several servers: of one that was restored before,
  * which continues the others, or of different ones, whose databases must not be combined with the users of another.
  * @param wantedId id of the users' database of a server; empty for the newest server
+ * @param atMs the time to restore, if it is not the newest; a later deletion does not count
  * @throws QuorateError INVALID_ARGUMENT when it is uncertain which server is meant; BACKUP_NOT_FOUND
  */
-export function chooseServer(backups: readonly BackupWithTerm[], wantedId: string): RestoredServer {
+export function chooseServer(backups: readonly BackupWithTerm[], wantedId: string, atMs = Infinity): RestoredServer {
   const servers = serversOf(withoutJoiningNodes(backups));
   const newest = servers.at(-1);
   const chosen = wantedId === '' ? newest : serversOf(backups).find(({ serverId }) => serverId === wantedId);
@@ -31,14 +34,30 @@ export function chooseServer(backups: readonly BackupWithTerm[], wantedId: strin
       hint: choices(servers),
     });
   }
-  const names = new Set(backups.map(({ database }) => database));
+  const all = namesOf(backups, atMs);
   const isOwn = ({ serverId }: BackupWithTerm) => chosen === undefined || ['', chosen.serverId].includes(serverId);
-  const databases = new Set(backups.filter(isOwn).map(({ database }) => database));
+  const own = namesOf(backups.filter(isOwn), atMs);
   const isAlone = servers.every((server) => server === newest || server.toMs < (newest?.fromMs ?? 0));
-  if (wantedId === '' && (!isAlone || databases.size < names.size)) {
+  const hasAll = all.existing.isSubsetOf(own.existing.union(own.deleted));
+  if (wantedId === '' && (!isAlone || !hasAll)) {
     throw severalServers(servers);
   }
-  return { serverId: chosen?.serverId ?? '', databases: [...databases] };
+  // The server may have been restored without a database that its predecessor had deleted.
+  const deleted = own.deleted.union(all.deleted.difference(own.existing));
+  return { serverId: chosen?.serverId ?? '', databases: [...own.existing], deleted: [...deleted] };
+}
+
+/** The names of the backups, by whether their last database was deleted until a time. */
+function namesOf(backups: readonly BackupWithTerm[], atMs: number): Record<'existing' | 'deleted', Set<string>> {
+  const names = { existing: new Set<string>(), deleted: new Set<string>() };
+  const lastMs = ({ restorable, deletedAtMs = 0 }: BackupWithTerm) =>
+    Math.max(restorable.at(-1)?.toMs ?? 0, deletedAtMs);
+  for (const [name, same] of Map.groupBy(backups, ({ database }) => database)) {
+    const begun = same.filter(({ restorable }) => (restorable[0]?.fromMs ?? 0) <= atMs);
+    const deletedAtMs = begun.toSorted((a, b) => lastMs(a) - lastMs(b)).at(-1)?.deletedAtMs;
+    names[deletedAtMs !== undefined && deletedAtMs <= atMs ? 'deleted' : 'existing'].add(name);
+  }
+  return names;
 }
 
 /**
