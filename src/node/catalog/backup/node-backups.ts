@@ -111,7 +111,9 @@ export class NodeBackups implements AsyncDisposable {
 
   uploaderOptions(database: Database, store: ObjectStore): BackupUploaderOptions {
     const { runtime, seal, sealer } = this;
-    const serverId = () => this.serverId;
+    // When the node closes, `systemdb` can close before the last upload of another database.
+    const earlierServerId = this.serverId;
+    const serverId = () => this.serverId ?? earlierServerId;
     return {
       database: database.name,
       source: database.source,
