@@ -2,6 +2,7 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { findFreePorts } from '../../demo/free-port.ts';
 
 const program = ['nats-server', '/usr/sbin/nats-server'].find((name) => spawnSync(name, ['-v']).status === 0);
 
@@ -20,9 +21,10 @@ export class NatsServer implements AsyncDisposable {
     this.#folder = folder;
   }
 
-  static async start(): Promise<NatsServer> {
+  /** @param options further arguments of the program */
+  static async start(options: readonly string[] = []): Promise<NatsServer> {
     const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-nats-'));
-    const args = ['--addr', '127.0.0.1', '--port', '-1', '--jetstream', '--store_dir', folder];
+    const args = ['--addr', '127.0.0.1', '--port', '-1', '--jetstream', '--store_dir', folder, ...options];
     const child = spawn(program ?? '', args, { stdio: ['ignore', 'ignore', 'pipe'] });
     const address = await new Promise<string>((resolve, reject) => {
       let output = '';
@@ -44,4 +46,15 @@ export class NatsServer implements AsyncDisposable {
     await closed;
     rmSync(this.#folder, { recursive: true, force: true });
   }
+}
+
+/** Starts three servers that form a cluster, and end with `servers`. Returns the URL of the first. */
+export async function startNatsCluster(servers: AsyncDisposableStack): Promise<string> {
+  const routes = (await findFreePorts('127.0.0.1', [0, 0, 0])).map((port) => `nats://127.0.0.1:${port}`);
+  const urls: string[] = [];
+  for (const [index, route] of routes.entries()) {
+    const cluster = ['--cluster_name', 'test', '--cluster', route, '--routes', routes.join()];
+    urls.push(servers.use(await NatsServer.start(['--server_name', `n${index}`, ...cluster])).url);
+  }
+  return urls[0] as string;
 }

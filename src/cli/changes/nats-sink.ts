@@ -1,4 +1,4 @@
-import type { JetStreamClient } from '@nats-io/jetstream';
+import type { JetStreamClient, JetStreamManager } from '@nats-io/jetstream';
 import type { ConnectionOptions, NatsConnection } from '@nats-io/transport-node';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Message, Sink } from './sink.ts';
@@ -18,12 +18,16 @@ export interface NatsTarget {
 /** Publishes messages to a stream of NATS JetStream, which drops those that it already has. */
 export class NatsSink implements Sink {
   readonly #connection: NatsConnection;
+  readonly #manager: JetStreamManager;
   readonly #jetstream: JetStreamClient;
   readonly #target: NatsTarget;
+  /** Undefined if the server must be asked, because an operator may have added replicas. */
+  #hasReplicas: boolean | undefined;
 
-  private constructor(connection: NatsConnection, jetstream: JetStreamClient, target: NatsTarget) {
+  private constructor(connection: NatsConnection, manager: JetStreamManager, target: NatsTarget) {
     this.#connection = connection;
-    this.#jetstream = jetstream;
+    this.#manager = manager;
+    this.#jetstream = manager.jetstream();
     this.#target = target;
   }
 
@@ -40,14 +44,15 @@ export class NatsSink implements Sink {
         maxReconnectAttempts: -1,
         ...(credentials !== undefined && loginOf(credentials, nats.credsAuthenticator)),
       });
-      const { streams } = await js.jetstreamManager(connection);
+      const manager = await js.jetstreamManager(connection);
+      const { streams } = manager;
       await streams.info(stream).catch(async (error: unknown) => {
         if (!(error instanceof js.JetStreamApiError && error.code === js.JetStreamApiCodes.StreamNotFound)) {
           throw error;
         }
         await streams.add({ name: stream, subjects: [subject] });
       });
-      return new NatsSink(connection, js.jetstream(connection), target);
+      return new NatsSink(connection, manager, target);
     } catch (error) {
       await connection?.close();
       throw natsError(error, target);
@@ -55,8 +60,16 @@ export class NatsSink implements Sink {
   }
 
   async send(messages: readonly Message[]): Promise<void> {
-    for (let rest = messages; rest.length > 0;) {
-      rest = rest.slice(await this.#publish(rest));
+    try {
+      for (let stored = 0; stored < messages.length;) {
+        this.#hasReplicas ??= (await this.#manager.streams.info(this.#target.stream)).config.num_replicas > 1;
+        // A stream with replicas notes the id of a message before it checks the predecessor, and after a refusal takes the message for a
+        // duplicate until its window ends. So it gets one message at a time, which needs no such check.
+        stored += await this.#publish(messages.slice(stored, this.#hasReplicas ? stored + 1 : undefined));
+      }
+    } catch (error) {
+      this.#hasReplicas = undefined;
+      throw natsError(error, this.#target);
     }
   }
 
@@ -67,16 +80,20 @@ export class NatsSink implements Sink {
    */
   async #publish(messages: readonly Message[]): Promise<number> {
     const { stream, subject } = this.#target;
-    const answers = messages.map(({ id, json }, i) => {
+    const answers = messages.map(async ({ id, json }, i) => {
       const previous = messages[i - 1];
       const expect = { streamName: stream, ...(previous && { lastMsgID: previous.id }) };
-      return this.#jetstream.publish(subject, json, { msgID: id, timeout: timeoutMs, expect });
+      const { seq } = await this.#jetstream.publish(subject, json, { msgID: id, timeout: timeoutMs, expect });
+      // NATS 2.10 answers so for an id that it has only noted.
+      if (seq === 0) {
+        throw new Error(`stream ${stream} knows the id ${id}, but has not stored its message`);
+      }
     });
     const results = await Promise.allSettled(answers);
     const failed = results.findIndex(({ status }) => status === 'rejected');
     const result = results[0];
     if (result?.status === 'rejected') {
-      throw natsError(result.reason, this.#target);
+      throw result.reason;
     }
     return failed === -1 ? messages.length : failed;
   }
