@@ -293,6 +293,7 @@ describe('the data in the dashboard', { skip }, () => {
       `--webhook=${url}`,
       `--secret-file=${secret}`,
       '--retry-for=1ms',
+      '--dead-letters',
     ];
     const sender = spawn(process.execPath, [...nodeFlags, program, 'changes', 'defaultdb', ...options], {
       env: { ...process.env, ...env },

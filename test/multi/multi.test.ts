@@ -90,7 +90,7 @@ async function assertOwnMessages(t: TestContext, folder: string, members: readon
     const url = `http://127.0.0.1:${(receiver.address() as AddressInfo).port}/${name}`;
     const args = ['changes', 'shop', '--consumer=mail', '--tables=items', '--retry-for=1ms', `--webhook=${url}`];
     const env = { ...process.env, QUORATE_PORT: String(server.port), QUORATE_TOKEN: await loginToken(server) };
-    const flags = [...nodeFlags, program, ...args, `--secret-file=${secret}`];
+    const flags = [...nodeFlags, program, ...args, `--secret-file=${secret}`, '--dead-letters'];
     const child = spawn(process.execPath, flags, { env, stdio: ['ignore', 'ignore', 'pipe'] });
     t.after(() => child.kill('SIGKILL'));
     await once(child.stderr, 'data');

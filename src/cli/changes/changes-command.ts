@@ -23,7 +23,7 @@ const changeOptions = defineOptions('Changes', {
   ),
   rows: option.boolean({ default: false }, 'Send all existing rows first, then the changes.'),
   ignoreDrops: option.boolean(
-    'Continue when a table was dropped, renamed or rebuilt (default: yes, unless the stream began with --rows). With --no-ignore-drops, it always ends.',
+    'Send nothing when a table was dropped, renamed or rebuilt (default: send a change with op "t", or end a stream that began with --rows). With --no-ignore-drops, it always ends.',
   ),
   consumer: option.string(
     { placeholder: 'NAME' },
@@ -34,11 +34,11 @@ const changeOptions = defineOptions('Changes', {
 const deliveryOptions = defineOptions('Receiver', {
   retryForMs: option.duration(
     { default: 15 * 60_000 },
-    'How long to retry failed requests. After that, the changes become dead letters and delivery continues.',
+    'How long to retry failed requests before a standby takes over or, with --dead-letters, they become dead letters.',
   ),
   deadLetters: option.boolean(
-    { default: true },
-    'Give up after --retry-for. With --no-dead-letters, requests are retried until the receiver accepts them.',
+    { default: false },
+    'Set changes aside after --retry-for, so that later ones overtake them. Otherwise requests are retried until the receiver accepts them.',
   ),
 });
 
@@ -79,14 +79,19 @@ export function addChangesCommand(program: Command, context: CommandContext): vo
     });
     const databaseId = await databaseIdOf(name, context, rest);
     const named = required(rest.nats === undefined ? '--webhook' : '--nats', '--consumer', consumer);
+    const noting = letters.noteErrors(databaseId, named, sink);
     await deliverInTurns(
       {
         database: source,
         client: database,
         changes: { ...changes, consumer: named },
-        sink: letters.noteErrors(databaseId, named, sink),
-        // Without the database, the next changes say so.
-        betweenBatches: () => letters.sendRequested(named, sink, databaseId).catch(() => {}),
+        sink: noting,
+        betweenBatches: async () => {
+          // The refused changes may have become dead letters, or the consumer was forgotten and has started after them.
+          await noting.clearError();
+          // Without the database, the next changes say so.
+          await letters.sendRequested(named, sink, databaseId).catch(() => {});
+        },
         deadLetters: rest.deadLetters ? letters : undefined,
         retryForMs,
         runtime: context.runtime,

@@ -3,7 +3,7 @@ import { forgetConsumerSql } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import { bytesText } from '../../node/interface.ts';
-import type { ErrorInfo } from '../../proto/interface.ts';
+import type { ConsumerHold } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
@@ -21,12 +21,9 @@ function addList(group: Command, context: CommandContext): void {
   const command = group.command('list <database>').description('List consumers, and how far each one is behind.');
   onServer(context, command, {}, ['consumer list shop']).run(async ({ client, json }, database: string) => {
     const [status] = (await client.status(database)).databases;
-    const sql = `SELECT consumer, since, error FROM quorate_delivery_problems WHERE database_id IN (?, x'')`;
-    const problems = await runIfCreated(client, database, { sql, parameters: [status?.databaseId ?? null] });
-    const errors = new Map(problems?.rows.map(([name, ...error]) => [name, error.join(': ')]));
     const consumers = (status?.storage?.consumers ?? []).map((consumer) => ({
       ...consumer,
-      error: consumer.failure === undefined ? (errors.get(consumer.name) ?? '') : failureText(consumer.failure),
+      error: errorText(consumer),
     }));
     const hints = consumers.map(({ name, failure }) => (failure?.hint ? `hint for ${name}: ${failure.hint}\n` : ''));
     context.print(json, consumers, () =>
@@ -46,9 +43,12 @@ function addList(group: Command, context: CommandContext): void {
   });
 }
 
-/** In the form of the errors of receivers: since when, and why. */
-function failureText({ atMs, message }: ErrorInfo): string {
-  return `${isoTime(atMs)}: cannot continue: ${message}`;
+/** Since when a consumer makes no progress, and why. */
+function errorText({ failure, blocked }: ConsumerHold): string {
+  if (failure !== undefined) {
+    return `${isoTime(failure.atMs)}: cannot continue: ${failure.message}`;
+  }
+  return blocked === undefined ? '' : `${isoTime(blocked.atMs)}: ${blocked.message}`;
 }
 
 function addForget(group: Command, context: CommandContext): void {

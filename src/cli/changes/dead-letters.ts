@@ -55,16 +55,23 @@ export class DeadLetters {
   }
 
   /** Stores why the next changes of a consumer do not arrive, until they do. */
-  noteErrors(databaseId: Uint8Array, consumer: string, sink: Sink): Pick<Sink, 'send'> {
+  noteErrors(
+    databaseId: Uint8Array,
+    consumer: string,
+    sink: Sink,
+  ): Pick<Sink, 'send'> & { clearError(): Promise<void> } {
     // What an earlier process has stored is not known.
     let noted: string | undefined;
     const note = async (error: string) => {
-      if (error !== noted) {
+      // Each failure is written, because an idle database reads its first consumer only after a later write.
+      if (error !== '' || noted !== '') {
         await this.#note([databaseId, consumer], error);
         noted = error;
       }
     };
+    const clearError = () => note('').catch(() => {});
     return {
+      clearError,
       send: async (messages) => {
         try {
           await sink.send(messages);
@@ -72,7 +79,7 @@ export class DeadLetters {
           await note(asQuorateError(error).message).catch(() => {});
           throw error;
         }
-        await note('').catch(() => {});
+        await clearError();
       },
     };
   }

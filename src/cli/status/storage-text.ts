@@ -57,9 +57,12 @@ export function storageText({ role, storage, logSizeBytes, tipTxId }: DatabaseSt
 
 /** How far a named consumer of change streams is behind. */
 function consumerText(consumer: ConsumerHold, retentionMaxBytes: number): string {
-  const { name, txId, behind, behindBytes, lost, storedAt, failure } = consumer;
+  const { name, txId, behind, behindBytes, lost, storedAt, failure, blocked } = consumer;
   if (failure !== undefined && !lost) {
     return `consumer ${name} is at ${txId} and cannot continue: ${failure.message}. ${failure.hint}`;
+  }
+  if (blocked !== undefined && !lost) {
+    return `consumer ${name} is at ${txId}, ${behind} tx behind, and is blocked: ${blocked.message}`;
   }
   return lost
     ? `consumer ${name} is at ${txId}: it has lost changes, and must start again`

@@ -150,12 +150,19 @@ function storageMetrics(metrics: MetricsText, labels: { readonly database: strin
     );
     metrics.gauge('quorate_replica_hold_lost', 'Whether a known replica needs a snapshot.', Number(lost), replica);
   }
-  for (const { name, behind, behindBytes, lost, failure } of storage.consumers) {
+  for (const { name, behind, behindBytes, lost, failure, blocked } of storage.consumers) {
     const consumer = { ...labels, consumer: name };
     const help = 'Transactions that a named consumer has not processed.';
     metrics.gauge('quorate_consumer_behind_transactions', help, behind, consumer);
     metrics.gauge('quorate_consumer_behind_bytes', 'Their size in the log.', behindBytes, consumer);
     metrics.gauge('quorate_consumer_lost', 'Whether the log no longer has its changes.', Number(lost), consumer);
+    const isBlocked = blocked !== undefined;
+    metrics.gauge(
+      'quorate_consumer_blocked',
+      'Whether its receiver refuses the next changes.',
+      Number(isBlocked),
+      consumer,
+    );
     const hasFailed = failure !== undefined;
     metrics.gauge(
       'quorate_consumer_failed',

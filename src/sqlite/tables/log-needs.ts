@@ -23,6 +23,12 @@ const hasConsumersSql = "SELECT 1 FROM main.sqlite_schema WHERE type = 'table' A
 
 const listConsumersSql = `SELECT name, tx_id, stored_at, session FROM main.quorate_consumers WHERE database_id = ? LIMIT ${maxConsumers}`;
 
+const hasProblemsSql = "SELECT 1 FROM main.sqlite_schema WHERE type = 'table' AND name = 'quorate_delivery_problems'";
+
+/** `quorate changes` writes this table, with an empty id if it does not know that of the database. */
+const problemSql = `SELECT max(0, unixepoch(since)) AS since, substr(error, 1, 1000) AS error FROM main.quorate_delivery_problems
+  WHERE database_id IN (?, x'') AND consumer = ?`;
+
 /** The stored progress of a named consumer. */
 export interface ConsumerRow {
   readonly name: string;
@@ -32,6 +38,8 @@ export interface ConsumerRow {
   readonly storedAt: string;
   /** The id of the consumer's last stream, followed by what that stream selects. */
   readonly session: string;
+  /** Why its receiver does not accept the next changes, and since when, in milliseconds since 1970. */
+  readonly blocked?: { readonly sinceMs: number; readonly error: string };
 }
 
 /** Reads what the content needs from the log. */
@@ -62,9 +70,21 @@ export function readConsumers(db: DatabaseSync, databaseId: Uint8Array): Consume
       .prepare(listConsumersSql)
       .all(databaseId)
       .map(({ name, tx_id: txId, stored_at: storedAt, session }) => {
-        return { name: String(name), txId: Number(txId), storedAt: String(storedAt), session: String(session) };
+        const blocked = problemOf(db, databaseId, String(name));
+        const row = { name: String(name), txId: Number(txId), storedAt: String(storedAt), session: String(session) };
+        return blocked === undefined ? row : { ...row, blocked };
       });
   } catch {
     return [];
+  }
+}
+
+/** The table of problems may not exist, or have been altered. The log must be kept for the consumer all the same. */
+function problemOf(db: DatabaseSync, databaseId: Uint8Array, consumer: string): ConsumerRow['blocked'] {
+  try {
+    const row = db.prepare(hasProblemsSql).get() && db.prepare(problemSql).get(databaseId, consumer);
+    return row && { sinceMs: 1000 * Number(row['since']), error: String(row['error']) };
+  } catch {
+    return undefined;
   }
 }

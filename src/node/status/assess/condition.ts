@@ -122,9 +122,16 @@ function consumerFailureOf(status: DatabaseStatus): UnratedCondition | undefined
     return { text: `LOST CHANGES: ${namesOf(lost)} must start again`, hint: `See them: ${command}` };
   }
   const failed = consumersOf(status).filter(({ failure }) => failure !== undefined);
-  return failed.length === 0
+  if (failed.length > 0) {
+    return { text: `STREAM ENDED: ${namesOf(failed)} cannot continue`, hint: `See why, and what to do: ${command}` };
+  }
+  const blocked = consumersOf(status).filter((consumer) => consumer.blocked !== undefined);
+  return blocked.length === 0
     ? undefined
-    : { text: `STREAM ENDED: ${namesOf(failed)} cannot continue`, hint: `See why, and what to do: ${command}` };
+    : {
+        text: `DELIVERY BLOCKED: ${namesOf(blocked)} cannot deliver`,
+        hint: `Repair the receiver. See its error: ${command}`,
+      };
 }
 
 /** A consumer is reported once it is behind by this share of the maximum size of the log. */

@@ -63,6 +63,7 @@ export function* findNodeProblems(databases: Iterable<ManagedDatabase>, folder: 
     }
     yield* findReplicationProblems(managed, folder);
     yield* findBackupProblems(managed);
+    yield* findBlockedConsumers(managed);
     const differences = openDatabase && differenceStatus(managed);
     if (differences !== undefined) {
       const names = differingCopiesText(differences);
@@ -83,6 +84,23 @@ export function* findNodeProblems(databases: Iterable<ManagedDatabase>, folder: 
         text: `${name} is not connected to the primary`,
         resolvedText: `${name} is connected to the primary again`,
         hint: `Is ${name} running?`,
+        database,
+      };
+    }
+  }
+}
+
+/** Only the primary reports them, although every copy knows them. */
+function* findBlockedConsumers({ name: database, openDatabase }: ManagedDatabase): Generator<Problem> {
+  for (const { name, blocked } of openDatabase?.settings.role === 'primary' ? openDatabase.gauges.consumers : []) {
+    if (blocked !== undefined) {
+      yield {
+        id: `blocked ${name}`,
+        code: 'UNAVAILABLE',
+        isTolerated: true,
+        text: `consumer ${name} is blocked, because its receiver does not accept the next changes`,
+        hint: `Repair the receiver. See its error: quorate consumer list ${database}`,
+        resolvedText: `consumer ${name} is no longer blocked`,
         database,
       };
     }

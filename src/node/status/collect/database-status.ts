@@ -234,9 +234,10 @@ function storageStatus(managed: ManagedDatabase, limits: DatabaseLimits): Storag
       ...hold,
       seenAtMs: Math.floor(hold.seenAtMs),
     })),
-    consumers: consumers.map(({ session, ...consumer }) => ({
+    consumers: consumers.map(({ session, blocked, ...consumer }) => ({
       ...consumer,
       failure: consumerStateOf(session)?.failure,
+      blocked: blocked && { code: 'UNAVAILABLE', message: blocked.error, hint: '', atMs: blocked.sinceMs },
     })),
   };
 }

@@ -657,7 +657,11 @@ export interface ConsumerHold {
   /** When it stored its position, in ISO 8601. */
   storedAt: string;
   /** Why it cannot continue, for example after a migration. Absent again when one of its streams works. */
-  failure?: ErrorInfo | undefined;
+  failure?:
+    | ErrorInfo
+    | undefined;
+  /** Why its receiver does not accept the next changes, and since when. Later changes wait. */
+  blocked?: ErrorInfo | undefined;
 }
 
 /** A replica for which the log is kept, connected or not. */
@@ -6023,7 +6027,16 @@ export const StorageStatus: MessageFns<StorageStatus> = {
 };
 
 function createBaseConsumerHold(): ConsumerHold {
-  return { name: "", txId: 0, behind: 0, behindBytes: 0, lost: false, storedAt: "", failure: undefined };
+  return {
+    name: "",
+    txId: 0,
+    behind: 0,
+    behindBytes: 0,
+    lost: false,
+    storedAt: "",
+    failure: undefined,
+    blocked: undefined,
+  };
 }
 
 export const ConsumerHold: MessageFns<ConsumerHold> = {
@@ -6048,6 +6061,9 @@ export const ConsumerHold: MessageFns<ConsumerHold> = {
     }
     if (message.failure !== undefined) {
       ErrorInfo.encode(message.failure, writer.uint32(58).fork()).join();
+    }
+    if (message.blocked !== undefined) {
+      ErrorInfo.encode(message.blocked, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -6121,6 +6137,14 @@ export const ConsumerHold: MessageFns<ConsumerHold> = {
             message.failure = ErrorInfo.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.blocked = ErrorInfo.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6154,6 +6178,7 @@ export const ConsumerHold: MessageFns<ConsumerHold> = {
         ? globalThis.String(object.stored_at)
         : "",
       failure: isSet(object.failure) ? ErrorInfo.fromJSON(object.failure) : undefined,
+      blocked: isSet(object.blocked) ? ErrorInfo.fromJSON(object.blocked) : undefined,
     };
   },
 };
