@@ -65,12 +65,19 @@ export function ChangesPanel({ database, table, onClose, onChanged }: ChangesPro
 const verbs: Readonly<Record<string, string>> = { c: 'new', u: 'changed', d: 'deleted' };
 
 function ChangeText({
-  change: { op, before, after, ts_ms: atMs },
+  change: { op, reason, before, after, ts_ms: atMs },
   table,
 }: {
   readonly change: Change;
   readonly table: Table;
 }) {
+  if (op === 't') {
+    return (
+      <p>
+        <small>{timeText(atMs)}</small> <strong>table {reason}</strong>
+      </p>
+    );
+  }
   const row = after ?? before ?? {};
   const keys = table.columns.filter(({ isKey }) => isKey).map(({ name }) => `${name} ${shown(row[name])}`);
   const names = Object.keys(row).filter((name) =>

@@ -6,8 +6,10 @@ type ChangedRow = Readonly<Record<string, ChangedValue>>;
 
 /** A changed row. */
 export interface Change {
-  /** `c` for a new row, `u` or `d`. */
+  /** `c` for a new row, `u` or `d`; `t` for the whole table. */
   readonly op: string;
+  /** What has happened to the whole table. */
+  readonly reason?: string;
   readonly before: ChangedRow | null;
   readonly after: ChangedRow | null;
   readonly ts_ms: number;

@@ -24,6 +24,10 @@ interface Product {
 function messagesFor(change: Change<Product>) {
   const { before, after, source } = change;
   const topic = `shop.${source.table}`;
+  if (change.op === 't') {
+    // The table was dropped, renamed or repaired, so readers of the topic must not rely on its earlier messages.
+    return [{ topic, key: 'table', value: JSON.stringify(change) }];
+  }
   // An UPDATE can change the key. Then the old one is deleted, too.
   const deleted = before !== null && before.id !== after?.id ? [String(before.id)] : [];
   return [

@@ -17,8 +17,8 @@ export interface ChangeOptions {
    */
   readonly rows?: boolean | undefined;
   /**
-   * Whether the stream continues when a table was dropped, renamed or rebuilt. Otherwise it ends with an error, because the log does not
-   * have the rows that have disappeared. Default: it continues, unless the consumer keeps a copy; see `rows`.
+   * What happens when a table was dropped, renamed or rebuilt, for which the log has no rows. True: nothing. False: the stream ends with an
+   * error. Default: it ends if the consumer keeps a copy (see `rows`), and otherwise has a change whose `op` is `t`.
    */
   readonly ignoreDrops?: boolean | undefined;
   /**
@@ -64,11 +64,18 @@ export interface ChangeSource {
  * Values have the types that `all()` returns. Text that is not valid UTF-8 is a `Uint8Array`, so that no byte is lost.
  */
 export interface Change<R extends object = Row> {
-  /** Created, updated, deleted, or read: an existing row of a stream with `rows`. */
-  readonly op: 'c' | 'u' | 'd' | 'r';
-  /** The complete row before the change; null if it was created or read. */
+  /**
+   * Created, updated, deleted, or read: an existing row of a stream with `rows`. `t` is about the whole table: any of its rows may have
+   * changed, see `reason`.
+   */
+  readonly op: 'c' | 'u' | 'd' | 'r' | 't';
+  /** Only with `t`: what has happened to the table. A rebuild drops it. */
+  readonly reason?: 'dropped' | 'renamed' | 'repaired';
+  /** Only if the table was renamed: its new name. */
+  readonly renamedTo?: string;
+  /** The complete row before the change; null if it was created or read, and with `t`. */
   readonly before: R | null;
-  /** The complete row after the change; null if it was deleted. */
+  /** The complete row after the change; null if it was deleted, and with `t`. */
   readonly after: R | null;
   readonly source: ChangeSource;
   /** When this event was made, in milliseconds since 1970. */

@@ -19,9 +19,10 @@ import {
   outcomeOfChunk,
   type RecordChange,
   type RowEvent,
+  withdrawsData,
 } from '../sqlite/interface.ts';
 import { EventEncoder, type SentPart, type TextMessage } from './change-messages.ts';
-import { decodeToken, encodeToken, expired, keepsCopy, missing, withCopyMark } from './change-token.ts';
+import { decodeToken, encodeToken, expired, keepsCopy, missing, withCopyMark, withdrawn } from './change-token.ts';
 import { type ChunkedTransaction, ChunkTracker } from './chunk-tracker.ts';
 import type { ChangeLimits } from './limits.ts';
 import type { ChangeRequest, DatabaseFiles } from './types.ts';
@@ -245,7 +246,8 @@ export class ChangeCursor implements Disposable {
     const number = this.#positions.get('content');
     const directory = contentPath(database.directory, number);
     const ignoreDrops = request.ignoreDrops ?? !this.#keepsCopy;
-    const reader = ChangeReader.open(sqlitePath(directory), { ...request, ignoreDrops });
+    const reportsDrops = ignoreDrops && request.ignoreDrops === undefined;
+    const reader = ChangeReader.open(sqlitePath(directory), { ...request, ignoreDrops, reportsDrops });
     const logDirectory = logPath(directory);
     return { number, reader, log: LogReader.open(runtime.files, logDirectory), logDirectory };
   }
@@ -318,6 +320,10 @@ export class ChangeCursor implements Disposable {
     const lookAhead = async (throughTxId: number) => {
       last = await log.read((last?.lastTxId ?? position.txId) + 1, throughTxId, batchBytes);
       for (const record of decodeRecords(last.bytes)) {
+        // Nothing of a range is sent before its end was seen, so this also hides the records before the withdrawal.
+        if (withdrawsData(record.operations)) {
+          throw withdrawn(this.#options.database.name, record);
+        }
         sizeBytes += record.sizeBytes;
         const chunked = chunks.add(record, () => this.#isAbandoned(record, throughTxId, content));
         kept = sizeBytes > rangeBytes || chunked !== undefined ? undefined : kept;

@@ -126,9 +126,15 @@ export class EventEncoder {
 }
 
 function eventJson(event: RowEvent, origin: string): string {
-  const { before, after, order, tableOrder } = event;
-  const start = before === undefined ? '{"op":"c",' : after === undefined ? '{"op":"d",' : '{"op":"u",';
-  return `${start}${imagesJson(event)}${origin}${order},"data_collection_order":${tableOrder}}}`;
+  return `${eventStart(event)}${imagesJson(event)}${origin}${event.order},"data_collection_order":${event.tableOrder}}}`;
+}
+
+function eventStart({ before, after, reset }: RowEvent): string {
+  if (reset !== undefined) {
+    // Debezium has `t` for a truncated table, whose rows are not listed either.
+    return `${JSON.stringify({ op: 't', ...reset }).slice(0, -1)},`;
+  }
+  return before === undefined ? '{"op":"c",' : after === undefined ? '{"op":"d",' : '{"op":"u",';
 }
 
 /** What the node asks of the thread of the change streams. Each stream has a number. */

@@ -118,6 +118,13 @@ export function expired(name: string, txId: number, oldest: string): QuorateErro
   return new QuorateError('CHANGES_EXPIRED', message, { hint: restartStreamHint, details: { txId, oldest } });
 }
 
+/** The error for a stream that would show what a publication has withdrawn in a transaction. */
+export function withdrawn(name: string, { txId, term }: Position): QuorateError {
+  const after = encodePosition({ txId, term });
+  const message = `the changes of ${name} up to the token ${after} are no longer shown, because a publication has withdrawn data`;
+  return new QuorateError('DIVERGED', message, { hint: restartStreamHint, details: { txId, after } });
+}
+
 /** The error for a token whose transaction is not in the history of the database, and never will be. */
 export function missing(name: string, { txId, term }: Position): QuorateError {
   const reasons = 'a restore has undone it, a failover has lost it, or the token is from another database';

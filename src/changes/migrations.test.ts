@@ -12,6 +12,7 @@ import { MigratedTables, type Row } from './testing/migrated-tables.ts';
 import type { ChangeRequest } from './types.ts';
 
 interface Change {
+  readonly reason?: string;
   readonly before: Row | null;
   readonly after: Row | null;
   readonly source: { readonly table: string };
@@ -158,7 +159,9 @@ async function changesAfter(database: Database, after: string, request: ChangeRe
   do {
     changes.push(...(await cursor.next()).flatMap(({ text }) => JSON.parse(text).changes as Change[]));
   } while (!cursor.isAtEnd);
-  return changes.map(({ before, after: row, source }) => `${source.table} ${(row ?? before)?.['id']}`);
+  return changes.map(
+    ({ reason, before, after: row, source }) => `${source.table} ${reason ?? (row ?? before)?.['id']}`,
+  );
 }
 
 test('a request has the names of today, also if its token is older than a table, a column or a name', async () => {
@@ -206,13 +209,13 @@ test('consumers without a copy continue when tables are rebuilt, renamed and dro
   await run('DROP TABLE a', 'ALTER TABLE new_a RENAME TO a');
   await run('INSERT INTO a VALUES (2, 0)', 'INSERT INTO b VALUES (1)');
   // The rows that the migration has copied are no news.
-  assert.deepEqual(await changes({ tables: ['a'] }), ['a 2']);
+  assert.deepEqual(await changes({ tables: ['a'] }), ['a dropped', 'a 2']);
   await run('ALTER TABLE b RENAME TO c', 'INSERT INTO c VALUES (2)');
-  assert.deepEqual(await changes({ tables: ['b'] }), ['b 1', 'b 2']);
+  assert.deepEqual(await changes({ tables: ['b'] }), ['b 1', 'b renamed', 'b 2']);
   assert.deepEqual(await changes({ tables: ['c'] }), ['c 1', 'c 2']);
   await run('DROP TABLE c');
-  assert.deepEqual(await changes({ tables: ['b'] }), ['b 1', 'b 2']);
-  assert.deepEqual(await changes({}), ['new_a 1', 'a 2', 'b 1', 'c 2']);
+  assert.deepEqual(await changes({ tables: ['b'] }), ['b 1', 'b renamed', 'b 2', 'c dropped']);
+  assert.deepEqual(await changes({ ignoreDrops: true }), ['new_a 1', 'a 2', 'b 1', 'c 2']);
 });
 
 test('the messages of a copy have other tokens than those of other consumers, but the same ids', async () => {

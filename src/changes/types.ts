@@ -1,12 +1,15 @@
 import type { ChangeFilterOptions } from '../sqlite/interface.ts';
 
 /** What a consumer wants to receive. */
-export interface ChangeRequest extends ChangeFilterOptions {
+export interface ChangeRequest extends Pick<ChangeFilterOptions, 'tables' | 'where'> {
   /** Token of a message: continue after it. Default: from now on. */
   readonly after?: string | undefined;
   /** Deliver all existing rows first (`op` is `r`), then the changes since. With `after`, it only says that the consumer keeps a copy. */
   readonly rows?: boolean | undefined;
-  /** Continue when a table was dropped, renamed or rebuilt. Default: only if the consumer keeps no copy; see `keepsCopy`. */
+  /**
+   * Whether a table that was dropped, renamed or rebuilt is passed over (true) or ends the stream (false). Default: it ends the stream of a
+   * consumer that keeps a copy (see `keepsCopy`), and is an event for others.
+   */
   readonly ignoreDrops?: boolean | undefined;
 }
 

@@ -29,6 +29,7 @@ export { beforeAllRows, type ExistingRowsPosition } from './changes/existing-row
 export type { RowEvent } from './changes/row-event.ts';
 export { imagesJson, rowJson, valueJson } from './changes/row-event.ts';
 export {
+  hasStreamEvents,
   hasStreamedChanges,
   type RecordChange,
   restartStreamHint,
@@ -105,6 +106,7 @@ export {
   markerOf,
   markerOperations,
   operationKinds,
+  repairMarker,
   termStartOperations,
 } from './encoding/operation-format.ts';
 export { isCompaction } from './files/compaction.ts';
@@ -215,6 +217,7 @@ export {
   subscriberTables,
   withSubscriberTables,
 } from './publications/subscribers.ts';
+export { withdrawsData } from './publications/withdrawals.ts';
 export { describeRecord } from './recovery/described-record.ts';
 export { type PresentNames, renameToPresentNames } from './recovery/present-names.ts';
 export {

@@ -105,6 +105,45 @@ for (const [name, migration] of Object.entries(migrations)) {
   });
 }
 
+/** The changes of whole tables up to the next order. */
+async function tableChangesOf(db: QuorateDatabase, options: ChangeOptions): Promise<string[]> {
+  const found: string[] = [];
+  for await (const { changes } of db.changes(options)) {
+    for (const { op, reason, renamedTo = '', source, before, after } of changes.filter((one) => one.op === 't')) {
+      assert.deepEqual([op, before, after], ['t', null, null]);
+      found.push(`${source.table} ${reason} ${renamedTo}`.trim());
+    }
+    if (changes.some(({ source }) => source.table === 'orders')) {
+      break;
+    }
+  }
+  return found;
+}
+
+test('a stream that continues reports a rebuilt, renamed or dropped table, embedded and with quorate/client', async () => {
+  await using node = await Quorate.open({ directory: path.join(fixture.root, 'reported') });
+  const embedded = await node.openOrCreate('shop');
+  await embedded.exec(schema);
+  await using remote = await createOnServer('reported');
+  for (const db of [embedded, remote]) {
+    const { position: after } = await db.run("UPDATE settings SET value = 'b'");
+    await db.exec(`${migrations.rebuild}; ${migrations.rename}; DROP TABLE preferences`);
+    await db.run(order);
+    const rest = ['settings renamed preferences', 'preferences dropped'];
+    assert.deepEqual(await tableChangesOf(db, { after }), [
+      'settings dropped',
+      'new_settings renamed settings',
+      ...rest,
+    ]);
+    assert.deepEqual(await tableChangesOf(db, { after, tables: ['orders', 'settings'] }), [
+      'settings dropped',
+      ...rest,
+    ]);
+    assert.deepEqual(await tableChangesOf(db, { after, tables: ['orders'] }), []);
+    assert.deepEqual(await tableChangesOf(db, { after, ignoreDrops: true }), []);
+  }
+});
+
 test('over HTTP, Last-Event-ID says whether a client keeps a copy', async () => {
   await using db = await createOnServer('events');
   const { token: copy } = await firstOf(db, { rows: true });
@@ -164,6 +203,14 @@ test('a webhook gets the orders after a migration, and ends at it with --no-igno
   const { position } = await db.run("UPDATE settings SET value = 'b'");
   await db.exec(`${migrations.rebuild}; ${migrations.drop}; ${order}`);
   await until('the order arrives', () => received.includes('c orders'));
+  assert.deepEqual(received, [
+    'u settings',
+    'c new_settings',
+    't settings',
+    't new_settings',
+    't settings',
+    'c orders',
+  ]);
   const { exitCode, stderr } = await quorate(['changes', 'webhook', `--after=${position}`, '--no-ignore-drops'], {
     env,
   });

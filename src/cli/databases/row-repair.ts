@@ -10,7 +10,7 @@ import {
   type RowDifference,
 } from '../../grpc-client/interface.ts';
 import type { RowRepair } from '../../proto/interface.ts';
-import { markerIdBytes } from '../../sqlite/interface.ts';
+import { markerIdBytes, repairMarker } from '../../sqlite/interface.ts';
 import type { CommandContext } from '../command-context.ts';
 import { untilStreaming } from './replica-wait.ts';
 
@@ -31,7 +31,21 @@ export interface Sides {
   readonly otherDatabase: string;
 }
 
-/** If one of the two nodes is the primary, it writes the marker. Otherwise this replica asks its upstream to write it. */
+/** If one of the two nodes is the primary, it writes markers. Otherwise this replica asks its upstream to write them. */
+async function markerWriter({ database, here, other, otherDatabase }: Sides) {
+  const { databases } = await other.status(otherDatabase);
+  return databases[0]?.role === 'primary'
+    ? other.verification.database(otherDatabase)
+    : here.verification.database(database);
+}
+
+/** Says in the log that rows of a replica were overwritten. Consumers of change streams may have got the wrong ones from it. */
+export async function reportRepair(sides: Sides): Promise<void> {
+  const writer = await markerWriter(sides);
+  await writer.writeMarker(Buffer.from(repairMarker).toString('hex'));
+}
+
+/** Compares two copies at the same transaction. */
 export async function compare(
   context: CommandContext,
   sides: Sides,
@@ -39,11 +53,10 @@ export async function compare(
 ): Promise<Comparison> {
   const here = sides.here.verification.database(sides.database);
   const reference = sides.other.verification.database(sides.otherDatabase);
-  const { databases } = await sides.other.status(sides.otherDatabase);
   return await compareNodes({
     here,
     reference,
-    writer: databases[0]?.role === 'primary' ? reference : here,
+    writer: await markerWriter(sides),
     marker: newMarker(context),
     ...wanted,
   });
@@ -157,7 +170,7 @@ interface RepairRounds {
   compare(): Promise<Comparison>;
   /** Whether to overwrite the rows that differ, and compare again. Rounds count from 1. */
   continues(comparison: Comparison, round: number): boolean | Promise<boolean>;
-  onRepaired(summary: RepairSummary): void;
+  onRepaired(summary: RepairSummary): void | Promise<void>;
 }
 
 /** Compares and overwrites repeatedly, because clients may write meanwhile. Returns the last comparison. */
@@ -171,7 +184,7 @@ export async function repairInRounds(rounds: RepairRounds): Promise<Comparison> 
         await tolerance?.end(comparison.differences.every(isGenerated));
         return comparison;
       }
-      rounds.onRepaired(await repairRows(target, comparison, { onPrimary }));
+      await rounds.onRepaired(await repairRows(target, comparison, { onPrimary }));
     }
   } catch (error) {
     // The replica also ends a tolerance that is not renewed.

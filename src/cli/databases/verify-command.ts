@@ -16,6 +16,7 @@ import {
   maxRounds,
   repairInRounds,
   repairText,
+  reportRepair,
   type Sides,
   tolerate,
 } from './row-repair.ts';
@@ -188,7 +189,7 @@ async function repairAll(context: CommandContext, sides: Sides, options: RepairO
   const hasStopped = databases[0]?.replicator?.state === 'diverged';
   const stopped = hasStopped ? await tolerate(context, sides.here, sides.database) : undefined;
   let before: readonly Difference[] = [];
-  return await repairInRounds({
+  const last = await repairInRounds({
     target: { client: sides.here, database: sides.database },
     onPrimary: false,
     tolerance: stopped,
@@ -199,8 +200,16 @@ async function repairAll(context: CommandContext, sides: Sides, options: RepairO
       before = comparison.differences;
       return mayHelp;
     },
-    onRepaired: (summary) => context.print(json, { database: sides.database, ...summary }, () => repairText(summary)),
+    onRepaired: async (summary) => {
+      context.print(json, { database: sides.database, ...summary }, () => repairText(summary));
+      await reportRepair(sides);
+    },
   });
+  if (hasStopped) {
+    // The records with which it has caught up have overwritten wrong rows, too.
+    await reportRepair(sides);
+  }
+  return last;
 }
 
 /** A repair computes generated columns again. If they still differ afterwards, another round cannot help. */

@@ -8,7 +8,7 @@ import type { SegmentInfo, TransactionLog, TxId } from '../../log/interface.ts';
 import type { Clock, Logger } from '../../runtime/interface.ts';
 import {
   type ConsumerRow,
-  hasStreamedChanges,
+  hasStreamEvents,
   type LogRetentionNeeds,
   type ReplicaCapabilities,
 } from '../../sqlite/interface.ts';
@@ -258,8 +258,8 @@ function consumerHoldOf(log: TransactionLog, row: ConsumerRow): ConsumerHold {
     return { ...row, cumulativeLogBytes: bytesBefore };
   }
   for (const { operations } of log.records(row.txId + 1)) {
-    // A record with row changes that change streams deliver means that the consumer is really behind.
-    if (hasStreamedChanges(operations)) {
+    // A record for which change streams have events means that the consumer is really behind.
+    if (hasStreamEvents(operations)) {
       return { ...row, cumulativeLogBytes: bytesBefore };
     }
   }

@@ -10,6 +10,7 @@ import {
   restartStreamHint,
   type StreamedTable,
   type StreamedTables,
+  type TableReset,
 } from './streamed-tables.ts';
 
 export interface ChangeFilterOptions {
@@ -22,6 +23,8 @@ export interface ChangeFilterOptions {
   readonly where?: string | Readonly<Record<string, string>> | undefined;
   /** Continue when a table was dropped, renamed or rebuilt. Default: the stream ends, because a copy of the rows would be wrong. */
   readonly ignoreDrops?: boolean | undefined;
+  /** Whether a stream that continues after a drop, rename or rebuild has an event for it. Default: false. */
+  readonly reportsDrops?: boolean | undefined;
 }
 
 /** Reads the tables that the file has now, by their names. */
@@ -37,6 +40,7 @@ export class ChangeFilter implements Disposable {
   readonly #requestedNames: ReadonlyMap<string, string>;
   readonly #where: string | ReadonlyMap<string, string>;
   readonly #ignoresDrops: boolean;
+  readonly #reportsDrops: boolean;
   /** The compiled row conditions, by the requested name of their table. */
   readonly #conditions = new Map<
     string,
@@ -50,13 +54,14 @@ export class ChangeFilter implements Disposable {
   /** Tables with their requested names instead of the ones that they had. */
   readonly #aliasedTables = new WeakMap<StreamedTable, StreamedTable>();
 
-  constructor({ tables, where = {}, ignoreDrops = false }: ChangeFilterOptions) {
+  constructor({ tables, where = {}, ignoreDrops = false, reportsDrops = false }: ChangeFilterOptions) {
     const names = [...(tables ?? []), ...(typeof where === 'string' ? [] : Object.keys(where))];
     this.#requestedNames = new Map(names.map((name) => [foldCase(name), name]));
     this.#requestedTables = tables && new Set(tables.map(foldCase));
     this.#where =
       typeof where === 'string' ? where : new Map(Object.entries(where).map(([name, sql]) => [foldCase(name), sql]));
     this.#ignoresDrops = ignoreDrops;
+    this.#reportsDrops = reportsDrops;
   }
 
   /**
@@ -141,6 +146,28 @@ export class ChangeFilter implements Disposable {
       hint: `If you keep no copy, continue with ignoreDrops. Otherwise: ${restartStreamHint}`,
       details,
     });
+  }
+
+  /** Call this when a repair may have overwritten rows that the consumer has. @throws QuorateError DIVERGED if it keeps a copy of them */
+  checkRepair(table: StreamedTable): void {
+    if (this.includesTable(table) && !this.#ignoresDrops) {
+      const { name } = table.shape;
+      throw new QuorateError(
+        'DIVERGED',
+        `a repair may have overwritten rows of table ${name}, and the log does not have them`,
+        {
+          hint: `If you keep no copy, continue with ignoreDrops. Otherwise: ${restartStreamHint}`,
+          details: { table: name },
+        },
+      );
+    }
+  }
+
+  /** Whether the consumer gets an event about a whole table. */
+  matchesReset(table: StreamedTable, reset: TableReset): boolean {
+    // The changes of a table that gets the requested name have had that name all along.
+    const isKnownByNewName = reset.reason === 'renamed' && foldCase(reset.renamedTo) === this.#requestedName(table);
+    return this.includesTable(table) && !isKnownByNewName && (this.#reportsDrops || reset.reason === 'repaired');
   }
 
   /** A table that the file has now. */

@@ -18,6 +18,7 @@ import type { RowEvent } from './row-event.ts';
 import { type RowState, RowStates } from './row-states.ts';
 import {
   copyOutOfRecord,
+  type LoggedRowChange,
   type RecordChange,
   RecordDecoder,
   restartStreamHint,
@@ -120,7 +121,7 @@ export class ChangeReader implements Disposable {
 
   /**
    * Reads a record of the range for the first time. With `keeps`, it returns the changes, which can be passed to `events`.
-   * @throws QuorateError DIVERGED if a table was dropped, renamed or rebuilt, so that a copy would no longer equal it
+   * @throws QuorateError DIVERGED if a table was dropped, renamed, rebuilt or repaired, so that a copy would no longer equal it
    */
   lookAhead({ operations }: CapturedTransaction, { keeps }: { readonly keeps: boolean }): RecordChange[] {
     const tables = this.#requireTables();
@@ -132,23 +133,27 @@ export class ChangeReader implements Disposable {
         const before = tables.current;
         tables.applySchemaStatement(sql);
         this.#existingRows?.checkRenames(before, tables.current);
-        this.#filter.applySchemaChange(
-          before,
-          tables.current,
-          (table) => this.#existingRows?.consumerMayHaveRows(table) ?? true,
-        );
+        this.#filter.applySchemaChange(before, tables.current, (table) => this.#consumerMayHaveRows(table));
         this.#tableVersions.push(tables.current);
       },
     };
     const kept: RecordChange[] = [];
     // An insert or a delete only matters here for a row that an earlier update has changed.
     for (const change of this.#decoder.changes(operations, tracked, () => !keeps && this.#rowStates.isEmpty)) {
-      this.#collectOldValues(change);
+      if (!('reset' in change)) {
+        this.#collectOldValues(change);
+      } else if (change.reset.reason === 'repaired' && this.#consumerMayHaveRows(change.table)) {
+        this.#filter.checkRepair(change.table);
+      }
       if (keeps) {
         kept.push(change);
       }
     }
     return kept;
+  }
+
+  #consumerMayHaveRows(table: StreamedTable): boolean {
+    return this.#existingRows?.consumerMayHaveRows(table) ?? true;
   }
 
   /** Reads a record again after `lookAhead`. Call this for all records of the range, in order. */
@@ -184,6 +189,12 @@ export class ChangeReader implements Disposable {
   /** The changes that the filter selects, with complete rows. Call this for all records of the range, in order. */
   *events(changes: Iterable<RecordChange>): Generator<RowEvent> {
     for (const change of changes) {
+      if ('reset' in change) {
+        if (this.#filter.matchesReset(change.table, change.reset)) {
+          yield { ...change, before: undefined, after: undefined };
+        }
+        continue;
+      }
       const event = this.#toEvent(change);
       const needed = this.#existingRows === undefined ? event : this.#existingRows.restrictToDeliveredRows(event);
       if (needed !== undefined && this.#filter.matchesChange(needed)) {
@@ -230,7 +241,7 @@ export class ChangeReader implements Disposable {
     return this.#tables;
   }
 
-  #collectOldValues({ table, kind, id, key, changed, before }: RecordChange): void {
+  #collectOldValues({ table, kind, id, key, changed, before }: LoggedRowChange): void {
     const state = this.#rowStates.get(id);
     if (state !== undefined && changed !== undefined) {
       state.pendingUpdates += 1;
@@ -257,7 +268,19 @@ export class ChangeReader implements Disposable {
     }
   }
 
-  #toEvent({ table, id, newId, key, newKey, changed, before, after, order, tableOrder, kind }: RecordChange): RowEvent {
+  #toEvent({
+    table,
+    id,
+    newId,
+    key,
+    newKey,
+    changed,
+    before,
+    after,
+    order,
+    tableOrder,
+    kind,
+  }: LoggedRowChange): RowEvent {
     if (changed !== undefined) {
       const state = this.#rowStates.get(id);
       const old = table.places.map((place) => state?.values[place]);

@@ -1,7 +1,7 @@
 /** The events of a change stream (change data capture), and their encoding as JSON. */
 import type { StoredValue } from '../encoding/byte-reader.ts';
 import { readableValue } from '../encoding/row-image.ts';
-import type { StreamedTable } from './streamed-tables.ts';
+import type { StreamedTable, TableReset } from './streamed-tables.ts';
 
 /** A row at one moment. */
 export interface RowImage {
@@ -19,6 +19,8 @@ export interface RowEvent {
   readonly order: number;
   /** Like `order`, but among the changes of the same table. */
   readonly tableOrder: number;
+  /** Set if the event is about the whole table, and has no rows. */
+  readonly reset?: TableReset;
 }
 
 /** Names of the columns as JSON, with a colon; undefined for a hidden rowid. */

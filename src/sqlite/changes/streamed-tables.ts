@@ -7,10 +7,18 @@ import { QuorateError } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
 import { ByteReader, RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { chunkOf } from '../encoding/chunks.ts';
-import { changeFlags, operationKinds, rowItems } from '../encoding/operation-format.ts';
+import { changeFlags, operationKinds, repairMarker, rowItems } from '../encoding/operation-format.ts';
 import { encodeValues } from '../encoding/row-image.ts';
-import { listOperations, RowChangeReader, rowChanges, type TableReference } from '../operations/row-changes.ts';
+import {
+  hasMarker,
+  listOperations,
+  RowChangeReader,
+  rowChanges,
+  schemaStatements,
+  type TableReference,
+} from '../operations/row-changes.ts';
 import { PastSchema, type TableDefinitions } from '../schema/schema-history.ts';
+import { dropsTable } from '../schema/table-successors.ts';
 import { isInternalName } from '../tables/internal-schema.ts';
 import { applyColumnRenames, parseRename, type Rename } from '../tables/schema-statements.ts';
 import type { TableShape } from '../tables/table-shape.ts';
@@ -126,8 +134,19 @@ export function findTableIgnoringCase(tables: StreamedTables, name: string): Str
   return [...tables.values()].find(({ shape }) => shape.foldedName === foldCase(name));
 }
 
+/** Why the rows of a table have changed although the log has no changes of them. A rebuild drops its table. */
+export type TableReset =
+  { readonly reason: 'dropped' | 'repaired' } | { readonly reason: 'renamed'; readonly renamedTo: string };
+
+/** What a stream reports of a record. */
+export type RecordChange = LoggedRowChange | TableChange;
+
+interface TableChange extends Pick<LoggedRowChange, 'table' | 'order' | 'tableOrder'> {
+  readonly reset: TableReset;
+}
+
 /** One change of a row as the log has it. */
-export interface RecordChange {
+export interface LoggedRowChange {
   readonly table: StreamedTable;
   /** One of `rowItems`. */
   readonly kind: number;
@@ -162,6 +181,19 @@ export function hasStreamedChanges(operations: Uint8Array): boolean {
   return false;
 }
 
+/** Whether a stream can have events for a record: changes of rows, or of whole tables. */
+export function hasStreamEvents(operations: Uint8Array): boolean {
+  const removesName = (sql: string) => {
+    const rename = parseRename(sql);
+    return rename === undefined ? dropsTable(sql) : rename.column === undefined;
+  };
+  return (
+    hasStreamedChanges(operations) ||
+    hasMarker(operations, repairMarker) ||
+    schemaStatements(operations).some(removesName)
+  );
+}
+
 /** Decodes the changes of some tables in records. */
 export class RecordDecoder {
   /** The reader is reused because it caches the last table, which most records have in common. */
@@ -187,12 +219,46 @@ export class RecordDecoder {
     }
     for (const { kind, payload } of listOperations(operations)) {
       if (kind === operationKinds.schema) {
+        const before = tables.current;
         tables.change(Buffer.from(payload).toString());
+        yield* this.#dropsAndRenames(before, tables.current);
+      } else if (kind === operationKinds.marker && Buffer.compare(payload, repairMarker) === 0) {
+        // The tables are sorted, so that each event has the same number on every node.
+        for (const name of [...tables.current.keys()].sort()) {
+          yield* this.#tableChange(tables.current.get(name) as StreamedTable, { reason: 'repaired' });
+        }
       } else if (kind === operationKinds.rows) {
         this.#reader.open(new ByteReader(payload));
         yield* this.#decodeRows(tables.current, needsOnlyUpdates);
       }
     }
+  }
+
+  *#dropsAndRenames(before: StreamedTables, after: StreamedTables): Generator<TableChange> {
+    for (const [name, table] of before) {
+      if (!after.has(name)) {
+        const renamedTo = after.values().find(({ id }) => id === table.id)?.shape.name;
+        yield* this.#tableChange(
+          table,
+          renamedTo === undefined ? { reason: 'dropped' } : { reason: 'renamed', renamedTo },
+        );
+      }
+    }
+  }
+
+  *#tableChange(table: StreamedTable, reset: TableReset): Generator<TableChange> {
+    const tableOrder = this.#count(table);
+    if (this.#isWanted(table)) {
+      yield { table, reset, order: this.#order, tableOrder };
+    }
+  }
+
+  /** Counts a change, wanted or not, so that its numbers are the same for all streams. Returns its number in its table. */
+  #count({ id }: StreamedTable): number {
+    const tableOrder = (this.#tableOrders.get(id) ?? 0) + 1;
+    this.#tableOrders.set(id, tableOrder);
+    this.#order += 1;
+    return tableOrder;
   }
 
   *#decodeRows(tables: StreamedTables, needsOnlyUpdates: (() => boolean) | undefined): Generator<RecordChange> {
@@ -206,9 +272,7 @@ export class RecordDecoder {
         table = findTable(tables, reference);
       }
       if (table !== undefined) {
-        const tableOrder = (this.#tableOrders.get(table.id) ?? 0) + 1;
-        this.#tableOrders.set(table.id, tableOrder);
-        this.#order += 1;
+        const tableOrder = this.#count(table);
         if ((reader.kind === rowItems.update || !reader.skipsWholeRows) && this.#isWanted(table)) {
           yield toRecordChange(table, reader, { order: this.#order, tableOrder });
           reader.skipsWholeRows = needsOnlyUpdates?.() ?? false;
@@ -221,8 +285,8 @@ export class RecordDecoder {
 function toRecordChange(
   table: StreamedTable,
   change: RowChangeReader,
-  { order, tableOrder }: Pick<RecordChange, 'order' | 'tableOrder'>,
-): RecordChange {
+  { order, tableOrder }: Pick<LoggedRowChange, 'order' | 'tableOrder'>,
+): LoggedRowChange {
   const { kind, flags, key, newKey, changedColumns, before, after } = change;
   const isPartial = kind === rowItems.update && changedColumns.length < table.shape.valueColumns.length;
   const isRekeyed = (flags & changeFlags.keyChanged) !== 0;

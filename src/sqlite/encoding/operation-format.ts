@@ -73,6 +73,9 @@ export function termStartOperations(): Uint8Array {
 /** Length of a marker id, in bytes. */
 export const markerIdBytes = 16;
 
+/** The id of the marker which says that a repair has overwritten rows. The log does not have these changes. */
+export const repairMarker: Uint8Array = Buffer.from('REPAIRED'.padEnd(markerIdBytes, '\0'));
+
 const headerBytes = 2;
 
 /** The operations of a record with only a marker: it changes no data, and marks a position in the log. */

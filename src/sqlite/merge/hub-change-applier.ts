@@ -36,6 +36,7 @@ import { CollectedContent } from '../publications/collection.ts';
 import { HubFile, type HubReplica, type HubSnapshot } from '../publications/hub-file.ts';
 import { publicationSource, readPublication } from '../publications/publication.ts';
 import { PublishedContent } from '../publications/published-content.ts';
+import { withdrawalMarker } from '../publications/withdrawals.ts';
 import { StateTable } from '../tables/internal-schema.ts';
 import {
   type ApplyContinuation,
@@ -104,6 +105,8 @@ export class HubChangeApplier implements Disposable {
   #unchangedRange: { readonly since: number; readonly through: Position } | undefined;
   /** The last transaction that the hub has shown as merged, and that was found in the log of this member. */
   #verifiedMerged = noTransaction;
+  /** The sources whose current round follows a withdrawal, by their names in a collection. */
+  readonly #withdrawingSources = new Set<string | undefined>();
 
   /** @param databaseId of this database, 16 bytes */
   constructor(
@@ -398,11 +401,32 @@ export class HubChangeApplier implements Disposable {
         schema.createIndexesTriggersAndViews((table) => round.overwritePending(table));
         copyMemberPositions(connection, this.#positions, snapshot);
       }
+      this.#markWithdrawal(begin, changes, { isComplete });
       // A member logs whole rows for updates in tables with conflict rules, because some rules depend on unchanged columns.
       connection.capture.buffer.fullRowTables = snapshot.published ? new Set() : tablesWithRules(connection);
       return { rows: round.changedRowCount, isAllApplied, next, merged };
     } finally {
       round.close();
+    }
+  }
+
+  /** Marks each record of a round that removes what a publication has withdrawn, so that change streams do not show it here either. */
+  #markWithdrawal(
+    { hub, snapshot, start: { reached } }: RoundStart,
+    changes: HubChanges | undefined,
+    { isComplete }: { readonly isComplete: boolean },
+  ): void {
+    const source = hub.source?.name;
+    const hasRows = reached.txId > 0 && reached.txId !== unknownPosition.txId;
+    // Without the log of a publication, nobody knows whether it has withdrawn something meanwhile.
+    if (hasRows && (changes?.hasWithdrawal ?? publicationSource(snapshot.db) !== undefined)) {
+      this.#withdrawingSources.add(source);
+    }
+    if (this.#withdrawingSources.has(source)) {
+      this.#connection.capture.buffer.append(operationKinds.marker, withdrawalMarker);
+    }
+    if (isComplete) {
+      this.#withdrawingSources.delete(source);
     }
   }
 

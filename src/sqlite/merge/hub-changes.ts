@@ -8,10 +8,11 @@ import { locate, type Position, type VisibleHistory } from '../../position/inter
 import { foldCase } from '../../sql-text/interface.ts';
 import { ByteReader } from '../encoding/byte-reader.ts';
 import { chunkOf } from '../encoding/chunks.ts';
-import { operationKinds, rowItems } from '../encoding/operation-format.ts';
+import { operationKinds, repairMarker, rowItems } from '../encoding/operation-format.ts';
 import { decodeMerge, type MergeOperation } from '../operations/merge-positions.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
+  hasMarker,
   isRekeyed,
   keysOfChange,
   listOperations,
@@ -26,6 +27,7 @@ import {
 } from '../operations/row-changes.ts';
 import { primaryKeyShape, rowIdentityOf } from '../operations/row-identity.ts';
 import type { HubReplica, HubSnapshot } from '../publications/hub-file.ts';
+import { withdrawsData } from '../publications/withdrawals.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
 import type { StoredRow } from '../tables/stored-rows.ts';
 import { alteredNamesIn, alterStatementsIn } from './hub-schema-applier.ts';
@@ -75,6 +77,8 @@ export class HubChanges {
    * The merged local transactions that had another result on the hub. Their rows must be fetched even if no record of the hub names them.
    */
   readonly alteredTxIds = new Set<number>();
+  /** Whether the hub is a publication that has withdrawn data in the included transactions. */
+  hasWithdrawal = false;
 
   private constructor(start: Position, source: ChangeSource) {
     this.lastIncluded = start;
@@ -103,9 +107,7 @@ export class HubChanges {
     const { hub, snapshot, maxBytes, needsAlterations } = this.#source;
     const { txId: lastTxId, term: lastTerm } = snapshot.position;
     for (const record of start.txId === lastTxId ? [] : hub.records(start.txId + 1, snapshot.position)) {
-      if (chunkOf(record.operations) !== undefined) {
-        throw new Error('comparing the tables takes less memory than the rows of a transaction in chunks');
-      }
+      this.#throwIfComparisonIsNeeded(record);
       this.alterStatements.push(...(needsAlterations ? alterStatementsIn(record.operations) : []));
       if (this.#sizeBytes < maxBytes) {
         this.#add(record);
@@ -124,9 +126,19 @@ export class HubChanges {
     }
   }
 
+  #throwIfComparisonIsNeeded({ operations }: SourceRecord): void {
+    if (chunkOf(operations) !== undefined) {
+      throw new Error('comparing the tables takes less memory than the rows of a transaction in chunks');
+    }
+    if (this.#source.snapshot.published !== undefined && hasMarker(operations, repairMarker)) {
+      throw new Error('only a comparison finds the rows that a repair has overwritten');
+    }
+  }
+
   #add({ operations, schemaHash }: SourceRecord): void {
     const { snapshot, isSameSchema } = this.#source;
     this.#sizeBytes += operations.length;
+    this.hasWithdrawal ||= withdrawsData(operations);
     const ownMerge = mergeOperationOf(operations, this.#source.databaseId);
     if (ownMerge !== undefined && this.#trackMergeOfLocalWrites(ownMerge)) {
       return;

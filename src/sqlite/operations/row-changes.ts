@@ -245,6 +245,12 @@ export function* listOperations(operations: Uint8Array): Generator<Operation> {
   }
 }
 
+/** Whether one of the operations is a marker with this id. */
+export function hasMarker(operations: Uint8Array, id: Uint8Array): boolean {
+  const payload = payloadOf(operations, operationKinds.marker);
+  return payload !== undefined && Buffer.compare(payload, id) === 0;
+}
+
 /** The payload of the first operation of a kind. Merging asks this several times for each record. */
 export function payloadOf(operations: Uint8Array, kind: number): Uint8Array | undefined {
   const reader = new ByteReader(operations);

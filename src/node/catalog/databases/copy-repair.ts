@@ -3,7 +3,7 @@ import { QuorateError } from '../../../errors/interface.ts';
 import type { ReportRequest } from '../../../proto/interface.ts';
 import type { AttachedReplica, Exporter } from '../../../replication/interface.ts';
 import { answerInTime, type Runtime } from '../../../runtime/interface.ts';
-import { markerIdBytes } from '../../../sqlite/interface.ts';
+import { markerIdBytes, repairMarker } from '../../../sqlite/interface.ts';
 import type { DatabaseSpecification } from '../../basics/settings/specification.ts';
 import type { DatabaseBackup } from '../backup/database-backup.ts';
 
@@ -136,12 +136,16 @@ export class CopyRepair {
   }
 
   /**
-   * Ends the repair by uploading a snapshot of the primary to the backup. Returns the number of backup targets.
+   * Ends the repair: reports it in the log, and uploads a snapshot of the primary to the backup. Returns the number of backup targets.
    * @throws QuorateError WRONG_ROLE …
    */
   end(signal: AbortSignal): Promise<number> {
-    return this.#managed.use(async ({ differences }) => {
+    return this.#managed.use(async ({ differences, verifications }) => {
       this.#requirePrimary();
+      // Consumers of change streams learn of it only now, because they may read the rows again from any copy.
+      const reported = verifications.writeMarker(Buffer.from(repairMarker).toString('hex'));
+      // A marker that waits for acknowledgements is in the log already.
+      await Promise.race([reported, this.#runtime.timers.sleep(markerWaitMs)]);
       const snapshots = await this.#managed.backup.takeSnapshot(signal);
       if (differences.hasUnfinishedRepair) {
         differences.clearOwnReport();
