@@ -17,7 +17,7 @@ import {
   sqlitePath,
   writeSettings,
 } from './database-files.ts';
-import { runMaintenance, workOnFile } from './file-work.ts';
+import { runMaintenance, threadedFileWork, workOnFile } from './file-work.ts';
 import { requireFreeBytes } from './free-space-guard.ts';
 import type { DatabaseSettings } from './types.ts';
 
@@ -127,6 +127,8 @@ export interface DatabaseCopy {
   readonly databaseId: Uint8Array;
   /** Settings of the new database, except for its term. */
   readonly settings: Omit<DatabaseSettings, 'term'>;
+  /** Whether to remove the traces of deleted rows from the file, which takes longer than copying it. */
+  readonly erasesDeletedRows?: boolean | undefined;
 }
 
 /**
@@ -137,12 +139,15 @@ export interface DatabaseCopy {
  */
 export async function copyDatabase(
   context: DatabaseContext,
-  { source, databaseId, settings }: DatabaseCopy,
+  { source, databaseId, settings, erasesDeletedRows }: DatabaseCopy,
 ): Promise<{ readonly position: AppliedPosition; readonly file: string }> {
   const { runtime, directory } = context;
   runtime.files.makeDirectorySync(directory);
   const filePath = path.join(directory, 'copy.sqlite');
   const position = await workOnFile(source, (file) => copySnapshot(file, filePath));
+  if (erasesDeletedRows === true) {
+    await (context.fileWork ?? threadedFileWork).run({ task: 'compact', file: filePath });
+  }
   makeDatabaseWith(context, { ...settings, term: position.term + 1 }, { databaseId, position, filePath });
   return { position, file: sqlitePath(contentPath(directory, firstContent)) };
 }

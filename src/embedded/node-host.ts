@@ -77,6 +77,7 @@ const application: Identity = {
   may: () => true,
   require: () => {},
   requireSysadmin: () => {},
+  historyStartMs: () => 0,
 };
 
 /** Handles the requests that the application's thread sends to its node. */

@@ -187,7 +187,9 @@ async function createDatabase(context: RpcContext, request: CreateDatabaseReques
   }
   const copy = async () => {
     await awaitCurrentTemplate(node, template);
-    await createFromTemplate(node, database, template, follow);
+    // The creator can replicate the file of the copy, whose free pages would show the past of the template.
+    const erasesDeletedRows = !identity.may(template, 'admin');
+    await createFromTemplate(node, database, template, { ...follow, erasesDeletedRows });
   };
   await createInGroup(context, database, copy, rule);
 }

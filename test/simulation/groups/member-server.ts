@@ -22,6 +22,7 @@ export const nodeIdentity: Identity = {
   may: () => true,
   require: () => {},
   requireSysadmin: () => {},
+  historyStartMs: () => 0,
 };
 
 const clientIdentity: Identity = { ...nodeIdentity, user: 'client', isNode: false };

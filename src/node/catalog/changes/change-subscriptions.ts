@@ -17,6 +17,7 @@ import { QuorateError } from '../../../errors/interface.ts';
 import { countUsers, exceedsShare, type Runtime } from '../../../runtime/interface.ts';
 import { version } from '../../basics/settings/version.ts';
 import type { ConsumerPosition } from './consumer-position.ts';
+import { requireReadableHistory } from './readable-history.ts';
 
 interface SubscriptionOptions {
   readonly stream: ChangeStream;
@@ -105,6 +106,8 @@ export class ChangeSubscription implements AsyncDisposable {
 interface Subscriber {
   readonly database: Database;
   readonly user: string;
+  /** See `Identity.historyStartMs`. */
+  readonly historyStartMs: number;
   readonly request: ChangeRequest;
   /** Undefined without a name: the consumer keeps its position itself. */
   readonly position: ConsumerPosition | undefined;
@@ -162,7 +165,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
   }
 
   async #subscribe(
-    { database, request, position }: Subscriber,
+    { database, request, position, historyStartMs }: Subscriber,
     resources: DisposableStack,
   ): Promise<ChangeSubscription> {
     const { gate } = database;
@@ -179,6 +182,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
     if (requestedToken !== undefined) {
       // An invalid token must not become the position of a consumer.
       requireTransactionExists(database, positionOf(requestedToken));
+      await requireReadableHistory(database, positionOf(requestedToken).txId, historyStartMs);
     }
     const start = requestedToken ?? (request.rows === true ? '' : currentToken);
     let subscription: ChangeSubscription | undefined;
@@ -186,13 +190,18 @@ export class ChangeSubscriptions implements AsyncDisposable {
     const after = requestedToken ?? storedToken ?? start;
     // A named consumer may have wanted all rows at its first start, and not have processed any.
     const rows = after === '' || (position?.keepsCopy ?? keepsCopy({ ...request, after }));
-    const stream = await this.#streams
-      .open(database, { ...request, after: after || undefined, rows })
-      .catch(async (error: unknown) => {
-        position?.recordFailure(error);
-        await position?.[Symbol.asyncDispose]();
-        throw requestedToken === undefined && position !== undefined ? position.explainLostPosition(error) : error;
-      });
+    const openStream = async () => {
+      // A stored position is no proof of earlier access: it may be that of another user, and whoever may write can change it.
+      if (requestedToken === undefined && storedToken && storedToken !== start) {
+        await requireReadableHistory(database, positionOf(storedToken).txId, historyStartMs);
+      }
+      return await this.#streams.open(database, { ...request, after: after || undefined, rows });
+    };
+    const stream = await openStream().catch(async (error: unknown) => {
+      position?.recordFailure(error);
+      await position?.[Symbol.asyncDispose]();
+      throw requestedToken === undefined && position !== undefined ? position.explainLostPosition(error) : error;
+    });
     const holdLog = this.#newLogHold(database, resources);
     holdLog(after || currentToken);
     const onClose = () => resources.dispose();

@@ -25,6 +25,9 @@ const closeTimeoutMs = 2_000;
 /** Errors which mean that the position is lost: every stream that starts at the same token gets them again. */
 const lostPositionCodes: ReadonlySet<ErrorCode> = new Set(['CHANGES_EXPIRED', 'DIVERGED']);
 
+/** Errors that come again until the consumer changes its request or its user. */
+const refusalCodes: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'PERMISSION_DENIED']);
+
 /** The token that is stored for a consumer that must start again. No log has the changes after it. */
 const lostToken = 'q1-0-0';
 
@@ -168,7 +171,7 @@ export class ConsumerPosition implements AsyncDisposable {
 
   /** Remembers an error that the next stream would get too. It is stored when this stream ends, so that the status reports it. */
   recordFailure(error: unknown): void {
-    if (!isQuorateError(error) || !(lostPositionCodes.has(error.code) || error.code === 'INVALID_ARGUMENT')) {
+    if (!isQuorateError(error) || !(lostPositionCodes.has(error.code) || refusalCodes.has(error.code))) {
       return;
     }
     // A log that is too short is not stored as a failure, because another node may have a longer one. If the primary's log is too short,

@@ -749,7 +749,7 @@ export async function createFromTemplate(
   { databases, runtime, address }: TemplateNode,
   name: string,
   template: string,
-  request: FollowRequest,
+  { erasesDeletedRows, ...request }: FollowRequest & Pick<DatabaseCopy, 'erasesDeletedRows'>,
 ): Promise<void> {
   databases.checkNewName(name);
   refuseSystemDatabase(template);
@@ -774,6 +774,7 @@ export async function createFromTemplate(
       source,
       databaseId: runtime.random.bytes(16),
       settings: { ...settings, ...(zoneRule && { zoneRule }) },
+      erasesDeletedRows,
     };
     await addCopy(databases, name, copy, ({ file }) => clearIdempotencyKeys(file));
   });

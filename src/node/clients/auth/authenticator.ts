@@ -32,6 +32,11 @@ export interface Identity {
   require(database: string, permission: Permission): void;
   /** @throws QuorateError PERMISSION_DENIED; UNAUTHENTICATED if the user or token is no longer valid */
   requireSysadmin(): void;
+  /**
+   * The time from which the user may see the past changes of a database, in milliseconds since 1970; 0 for all of them.
+   * @throws QuorateError PERMISSION_DENIED; UNAUTHENTICATED if the user or token is no longer valid
+   */
+  historyStartMs(database: string): number;
 }
 
 export interface Login {

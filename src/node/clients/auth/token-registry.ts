@@ -17,7 +17,13 @@ import {
   type TokenKeys,
 } from './token-keys.ts';
 import { isUserName } from './user-administration.ts';
-import { clusterUserName, type StoredUser, type UserSource, userHasPermission } from './user-directory.ts';
+import {
+  clusterUserName,
+  readingSinceMs,
+  type StoredUser,
+  type UserSource,
+  userHasPermission,
+} from './user-directory.ts';
 
 /**
  * An identity based on a token. A request can name the user whose write it forwards. A node of the same cluster is trusted with that, and a
@@ -98,6 +104,17 @@ export class TokenIdentity implements Identity {
     if (!this.#tokens.requireUser(this.#claims).isSysadmin || !this.isUnscoped) {
       throw this.#deniedError('sysadmin permission on this server', 'sysadmin');
     }
+  }
+
+  historyStartMs(database: string): number {
+    this.require(database, 'read');
+    const holder = this.#tokens.requireUser(this.#claims);
+    if (!userHasPermission(holder, database, 'admin')) {
+      return readingSinceMs(holder, database);
+    }
+    // An administrator makes a token that can only read for somebody else, so that token is the grant. One that can write must be able
+    // to continue a named consumer where its predecessor has stopped.
+    return this.#isGranted(database, 'write') ? 0 : this.#claims.issuedAtMs;
   }
 
   /** @throws QuorateError UNAUTHENTICATED if the user or token is no longer valid */

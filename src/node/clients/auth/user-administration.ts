@@ -65,6 +65,19 @@ const addTokenTables: readonly Statement[] = [
   ) STRICT, WITHOUT ROWID`,
 ].map((sql) => ({ sql }));
 
+/** When the permissions began that were granted to existing users. Rows can outlast their permissions. */
+const addGrantTimes: readonly Statement[] = [
+  {
+    sql: `CREATE TABLE IF NOT EXISTS grant_times (
+      user TEXT NOT NULL,
+      database TEXT NOT NULL,
+      permission TEXT NOT NULL,
+      granted_at_ms INTEGER NOT NULL,
+      PRIMARY KEY (user, database, permission)
+    ) STRICT, WITHOUT ROWID`,
+  },
+];
+
 /**
  * The tables of `systemdb`; its `user_version` is their version. Each new primary runs the missing steps. Nodes of the
  * previous version use the same tables during an upgrade, so steps may only add tables.
@@ -72,7 +85,7 @@ const addTokenTables: readonly Statement[] = [
 export const systemTables: StoredFormat<readonly Statement[]> = {
   name: 'systemdb',
   first: 0,
-  steps: [createTables, addTokenTables],
+  steps: [createTables, addTokenTables, addGrantTimes],
 };
 
 /**
@@ -256,8 +269,18 @@ export class UserAdministration {
         hint: 'Grant it on all databases (*), or revoke other permissions.',
       });
     }
+    await this.upgradeTables();
+    const purge = {
+      sql: `DELETE FROM grant_times AS t WHERE NOT EXISTS (
+        SELECT 1 FROM permissions p WHERE (p.user, p.database, p.permission) = (t.user, t.database, t.permission))`,
+    };
+    // Granting a permission again keeps its time, so that the consumers of the user continue.
+    const recordTime = {
+      sql: 'INSERT INTO grant_times SELECT ?1, ?2, ?3, ?4 WHERE (?1, ?2, ?3) NOT IN permissions',
+      parameters: [name, database, permission, Math.floor(this.#options.runtime.clock.nowMs())],
+    };
     const sql = 'INSERT INTO permissions SELECT name, ?, ? FROM users WHERE name = ? ON CONFLICT DO NOTHING';
-    await this.#transact([{ sql, parameters: [database, permission, name] }]);
+    await this.#transact([purge, recordTime, { sql, parameters: [database, permission, name] }]);
     return this.require(name);
   }
 

@@ -86,7 +86,19 @@ export interface StoredUser {
   /** Changes whenever all tokens of the user are revoked. */
   readonly tokenGeneration: string;
   readonly createdAtMs: number;
-  readonly grants: readonly Grant[];
+  readonly grants: readonly StoredGrant[];
+}
+
+interface StoredGrant extends Grant {
+  /** When it began, in milliseconds since 1970. Absent if it came with the user, or from a version that did not record that. */
+  readonly grantedAtMs?: number;
+}
+
+/** When the oldest of the grants began that let a user read a database, in milliseconds since 1970. */
+export function readingSinceMs({ grants, createdAtMs }: StoredUser, database: string): number {
+  const reading = grants.filter((grant) => grantsAllow([grant], database, 'read'));
+  // The recorded time can be that of an earlier user of this name.
+  return Math.max(createdAtMs, Math.min(...reading.map(({ grantedAtMs = 0 }) => grantedAtMs)));
 }
 
 /** Permissions of a user without the restrictions of a token. */
@@ -187,7 +199,7 @@ function readUsers(filePath: string, earlier: UserList | undefined): UserList {
       const hint = 'Its systemdb is a replica without data so far. The log of this server says what it waits for.';
       throw usersMissingError('this server has not loaded its users yet', hint);
     }
-    const grants = Map.groupBy(connection.all('SELECT * FROM permissions'), ({ user }) => String(user));
+    const grants = Map.groupBy(readGrants(connection), ({ user }) => String(user));
     const users = connection
       .all('SELECT * FROM users')
       .map((row) => userOf(row, grants.get(String(row['name'])) ?? []));
@@ -223,6 +235,11 @@ function readDatabaseIds(connection: ReadConnection, earlier: DatabaseIds | unde
   return { databaseIds: extended, lastDatabaseId: Number(added.at(-1)?.['id']) };
 }
 
+function readGrants(connection: ReadConnection): readonly Row[] {
+  const hasTimes = connection.get("SELECT 1 FROM sqlite_schema WHERE name = 'grant_times'") !== undefined;
+  return connection.all(`SELECT * FROM permissions${hasTimes ? ' NATURAL LEFT JOIN grant_times' : ''}`);
+}
+
 function userOf(row: Row, grants: readonly Row[]): StoredUser {
   return {
     name: String(row['name']),
@@ -232,9 +249,10 @@ function userOf(row: Row, grants: readonly Row[]): StoredUser {
     tokenGeneration: String(row['token_generation']),
     createdAtMs: Number(row['created_at_ms']),
     // A newer primary may have permissions that this version does not know; they are ignored.
-    grants: grants.flatMap(({ database, permission }) => {
+    grants: grants.flatMap(({ database, permission, granted_at_ms: grantedAtMs }) => {
       const name = String(permission);
-      return isPermission(name) ? [{ database: String(database), permission: name }] : [];
+      const time = typeof grantedAtMs === 'number' && { grantedAtMs };
+      return isPermission(name) ? [{ database: String(database), permission: name, ...time }] : [];
     }),
   };
 }

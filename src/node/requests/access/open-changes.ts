@@ -48,7 +48,15 @@ export async function openChangeStream(
       consumer === undefined
         ? undefined
         : createConsumerPosition(node, database, identity, { name: consumer, request });
-    return node.changeStreams.open({ database, user: identity.user, request, position, watchPermissions: watch });
+    const historyStartMs = identity.historyStartMs(name);
+    return node.changeStreams.open({
+      database,
+      user: identity.user,
+      historyStartMs,
+      request,
+      position,
+      watchPermissions: watch,
+    });
   });
 }
 

@@ -60,6 +60,7 @@ const ada: Identity = {
   may: () => true,
   require: () => {},
   requireSysadmin: () => {},
+  historyStartMs: () => 0,
 };
 
 const sql = (node: Node, database: string, text: string) =>
