@@ -109,7 +109,7 @@ test('a consumer of an earlier version continues after a migration, unless it sa
   // 17e947ba stores only the id of the stream, and e90763ca also what it selects.
   for (const session of ['0123456789abcdef', '0123456789abcdef{}']) {
     await db.run('UPDATE quorate_consumers SET token = ?, session = ?', [after, session]);
-    assert.deepEqual(await take(db, 2, {}), ['c a 1', 'c a 2']);
+    assert.deepEqual(await take(db, 3, {}), ['c a 1', 't b undefined', 'c a 2']);
     await db.run('UPDATE quorate_consumers SET token = ?, session = ?', [after, session]);
     await assert.rejects(take(db, 2, { rows: true }), { code: 'DIVERGED' });
     await assert.rejects(take(db, 2, {}), { code: 'DIVERGED' });
