@@ -292,15 +292,27 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
   });
 
+  test('a recovery restores the data of a member whose log is damaged', async (t) => {
+    const cluster = new ManagedCluster(t);
+    await put(await coordinatorOf(t, await cluster.start('one', { found: true })), 'before');
+    await cluster.stop('one');
+    const log = path.join((await cluster.options('one')).directory, 'data', 'member', 'wal');
+    for (const file of readdirSync(log)) {
+      writeFileSync(path.join(log, file), 'x'.repeat(1_000));
+    }
+    assert.equal(await cluster.recover('one'), undefined);
+    assert.deepEqual(await (await coordinatorOf(t, await cluster.start('one'))).keys(''), ['before']);
+  });
+
   test('a node whose data is unusable founds a new cluster, which the old members follow', async (t) => {
     const cluster = new ManagedCluster(t);
     await put(await coordinatorOf(t, await cluster.foundThree()), 'before');
     for (const name of ['three', 'two', 'one']) {
       await cluster.stop(name);
     }
-    const log = path.join((await cluster.options('one')).directory, 'data', 'member', 'wal');
-    for (const file of readdirSync(log)) {
-      writeFileSync(path.join(log, file), 'x'.repeat(1_000));
+    const member = path.join((await cluster.options('one')).directory, 'data', 'member');
+    for (const file of [...readdirSync(path.join(member, 'wal')).map((name) => `wal/${name}`), 'snap/db']) {
+      writeFileSync(path.join(member, file), 'x'.repeat(1_000));
     }
     assert.ok((await cluster.recover('one')) instanceof Error);
     const one = await cluster.start('one');

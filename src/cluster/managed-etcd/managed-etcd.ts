@@ -229,36 +229,50 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     const hosts = otherHosts.map((host) => ({ name: host, clientUrl: urlOf(host, clientPort) }));
     await requireNoMajority(options, [...(file.content?.members ?? []), ...hosts], runtime);
-    try {
-      await ManagedEtcd.#restartAsOnlyMember(options, file, runtime);
-      return undefined;
-    } catch (thrown) {
-      const problem = asQuorateError(thrown);
-      if (isConfigurationError(problem) || problem.code === 'DISK_FULL') {
-        throw problem;
-      }
+    const problem =
+      hasData(directory, runtime) && !file.content?.removed
+        ? await ManagedEtcd.#continueWithData(options, file, runtime)
+        : dataMissingError(directory);
+    if (problem !== undefined) {
       runtime.files.makeDirectorySync(directory);
       setDataAside(dataFolder(directory), runtime);
       // With the default token, the founder of the old cluster would get its old id again, and the old members would overwrite its log.
       file.write({ members: [], begin: { found: true, token: newClusterToken(runtime) } });
       await ManagedEtcd.#runUntilOnlyMember(options, file, runtime);
-      return problem;
     }
+    return problem;
   }
 
-  static async #restartAsOnlyMember(options: ManagedEtcdOptions, file: MemberFile, runtime: Runtime): Promise<void> {
+  /**
+   * Makes the member the only one by a forced start, or else by restoring its data. etcd cannot force a learner, nor a member whose log is
+   * damaged or behind its data, as after a power failure. Returns why neither has worked.
+   */
+  static async #continueWithData(
+    options: ManagedEtcdOptions,
+    file: MemberFile,
+    runtime: Runtime,
+  ): Promise<QuorateError | undefined> {
     const { directory, name } = options;
-    if (!hasData(directory, runtime) || file.content?.removed) {
-      throw dataMissingError(directory);
-    }
+    const start = async (flags: string[]) => {
+      file.write({ members: [] });
+      await ManagedEtcd.#runUntilOnlyMember(options, file, runtime, flags);
+    };
     const isLearner = file.content?.members.some((member) => member.name === name && member.learner);
-    if (isLearner) {
-      // etcd cannot make a learner the only member.
-      const member = { name, peerUrl: urlOf(options.host, options.peerPort) };
-      await programOf(options).restoreData(dataFolder(directory), member, runtime);
+    if (!isLearner && (await dataProblemOf(start(forcedRestartFlags))) === undefined) {
+      return undefined;
     }
-    file.write({ members: [] });
-    await ManagedEtcd.#runUntilOnlyMember(options, file, runtime, isLearner ? [] : forcedRestartFlags);
+    const folder = dataFolder(directory);
+    const member = { name, peerUrl: urlOf(options.host, options.peerPort) };
+    const restoreProblem = await dataProblemOf(programOf(options).restoreData(folder, member, runtime));
+    if (restoreProblem !== undefined) {
+      return restoreProblem;
+    }
+    const startProblem = await dataProblemOf(start([]));
+    if (startProblem !== undefined) {
+      // Otherwise this copy would replace the original data that the restore has set aside.
+      runtime.files.removeSync(folder);
+    }
+    return startProblem;
   }
 
   /** Runs the member until it is the healthy leader of itself alone. */
@@ -978,6 +992,20 @@ function hasData(directory: string, { files }: Runtime): boolean {
 /** Whether an error is a mistake in the configuration, which somebody has to correct before etcd can run. */
 function isConfigurationError({ code }: QuorateError): boolean {
   return code === 'ADDRESS_IN_USE' || code === 'INVALID_ARGUMENT';
+}
+
+/** Why a step of a recovery has failed, if the data can be the cause. Other failures are thrown, because they are no reason to give it up. */
+async function dataProblemOf(step: Promise<void>): Promise<QuorateError | undefined> {
+  try {
+    await step;
+    return undefined;
+  } catch (thrown) {
+    const problem = asQuorateError(thrown);
+    if (isConfigurationError(problem) || problem.code === 'DISK_FULL') {
+      throw problem;
+    }
+    return problem;
+  }
 }
 
 function unavailableError(what: string, cause: EtcdError | undefined): QuorateError {

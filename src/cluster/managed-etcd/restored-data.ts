@@ -1,6 +1,6 @@
 /**
  * Turns the data of one etcd server (member) into that of a new cluster with only this server, by `snapshot restore`. A recovery needs this
- * when the survivor is a learner, which etcd cannot make the only member.
+ * when etcd cannot make the survivor the only member by a forced start.
  */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
