@@ -144,7 +144,7 @@ export const forTests: BuildOptions = {
   ...shorter,
   packages: 'bundle',
   // A bundled package in CommonJS has no named exports when it is imported on demand.
-  external: ['@aws-sdk/client-s3'],
+  external: ['@aws-sdk/client-s3', '@smithy/core'],
   plugins: [cheapPasswordHashes],
   // Bundled packages in CommonJS call `require`, which ES modules lack.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },

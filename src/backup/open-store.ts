@@ -11,6 +11,9 @@ const examples =
 const endpointProtocols: readonly string[] = ['http:', 'https:'];
 const s3Parameters: readonly string[] = ['endpoint', 'region', 'addressing-style'];
 
+/** AWS reserves these endings for directory buckets (S3 Express One Zone) and their access points. */
+const directoryBucketName = /--xa?-s3$/;
+
 /**
  * Opens the place of backups: `file:///folder` or `s3://bucket/prefix?endpoint=…&region=…&addressing-style=…`. Sends no
  * request. Credentials come from the same sources as for the AWS tools.
@@ -62,6 +65,11 @@ function bucketOf(url: URL): S3Target {
   const parameters = url.searchParams;
   if (url.hostname === '' || url.port !== '' || url.hash !== '') {
     throw invalid('the address of a bucket must be s3://BUCKET or s3://BUCKET/PREFIX');
+  }
+  if (directoryBucketName.test(url.hostname)) {
+    throw new QuorateError('INVALID_ARGUMENT', `${url.hostname} is a directory bucket, whose listings have no order`, {
+      hint: 'Use a general purpose bucket.',
+    });
   }
   if ([...parameters.keys()].some((name) => !s3Parameters.includes(name))) {
     throw invalid(`the address of a bucket can only have the parameters ${s3Parameters.join(', ')}`);

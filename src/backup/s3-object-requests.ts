@@ -61,7 +61,7 @@ interface UnusualAnswer {
 /** Reads the content of an object whose answer has begun. */
 type ContentReader = () => Promise<Uint8Array | undefined>;
 
-/** Finds the region in a signature. Other kinds of signatures, such as those of directory buckets, are left to the SDK. */
+/** Finds the region in a signature. Other kinds of signatures are left to the SDK. */
 const signaturePattern = /^AWS4-HMAC-SHA256 Credential=[^/]+\/\d+\/([^/]+)\/s3\/aws4_request,/;
 
 /**

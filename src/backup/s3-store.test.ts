@@ -5,13 +5,16 @@ import { createServer, type RequestListener, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { inspect } from 'node:util';
+import { S3 } from '@aws-sdk/client-s3';
 import { until } from '../../test/until.ts';
 import { createNodeRuntime } from '../runtime/interface.ts';
 import { openObjectStore } from './interface.ts';
+import { defaultRegion } from './s3-connection.ts';
 import type { S3StoreOptions } from './s3-store.ts';
 import { listed } from './testing/store-contract.ts';
 import type { ObjectStore } from './types.ts';
 
+const noSuchKey = '<Error><Code>NoSuchKey</Code></Error>';
 const secret = 'wJalrXUtnFEMI';
 process.env['AWS_ACCESS_KEY_ID'] = 'AKIAIOSFODNN7';
 process.env['AWS_SECRET_ACCESS_KEY'] = secret;
@@ -59,7 +62,7 @@ test('with writesOnce, a write without an answer is not sent again, but a read i
   const methods: unknown[] = [];
   const listener: RequestListener = (request, response) => {
     methods.push(request.method);
-    methods.length < 3 ? request.socket.resetAndDestroy() : response.writeHead(404).end();
+    methods.length < 3 ? request.socket.resetAndDestroy() : response.writeHead(404).end(noSuchKey);
   };
   const store = await storeWith(t, listener, undefined, { writesOnce: true });
   await assert.rejects(store.create('a', new Uint8Array(1)), { code: 'BACKUP_UNAVAILABLE', message: /ECONNRESET/ });
@@ -238,4 +241,72 @@ test('a missing object is recognized by the status of the answer, whatever the s
   });
   assert.equal(await store.read('a'), undefined);
   await store.delete('a');
+});
+
+test('an answer that does not come from S3 is an error, and no empty bucket', async (t) => {
+  for (const body of ['', '404 page not found', '<html><body>Welcome</body></html>', '{"message":"no route"}']) {
+    const refusal = { code: 'BACKUP_REFUSED', hint: /endpoint/ };
+    const missing = await storeWith(t, (_request, response) => response.writeHead(404).end(body));
+    await assert.rejects(missing.read('a'), refusal);
+    await assert.rejects(missing.delete('a'), refusal);
+    await assert.rejects(missing.folders(''), refusal);
+    const website = await storeWith(t, (_request, response) => response.end(body));
+    await assert.rejects(website.folders(''), refusal);
+    await assert.rejects(Array.fromAsync(website.list('')), refusal);
+  }
+});
+
+test('an endpoint that ends in the name of the bucket gets a hint', async (t) => {
+  const address = (port: number) => `s3://bucket/prefix?endpoint=http://127.0.0.1:${port}/bucket`;
+  const store = await storeWith(t, (_request, response) => response.writeHead(404).end(noSuchKey), address);
+  await assert.rejects(store.folders(''), { hint: /Remove the name of the bucket, bucket, from the endpoint/ });
+});
+
+test('a directory bucket is refused', async () => {
+  await assert.rejects(openObjectStore('s3://fast--use1-az4--x-s3/app', createNodeRuntime()), /directory bucket/);
+});
+
+test('an unencrypted store on another machine must be allowed, wherever its endpoint is set', async (t) => {
+  const refusal = { code: 'INVALID_ARGUMENT', hint: /--allow-plain-text/ };
+  await assert.rejects(openObjectStore('s3://bucket?endpoint=http://store.localhost', createNodeRuntime()), refusal);
+  setVariables(t, { AWS_ENDPOINT_URL_S3: 'http://store.localhost' });
+  await assert.rejects(openObjectStore('s3://bucket', createNodeRuntime()), refusal);
+  await using _allowed = await openObjectStore('s3://bucket', createNodeRuntime(), { allowPlainText: true });
+});
+
+test('requests go through the proxy of the environment, for http and https', async (t) => {
+  const proxy = createServer((request, response) => response.end(request.headers.host)).listen(0, '127.0.0.1');
+  const tunnels = new Set<unknown>();
+  proxy.on('connect', (request, socket) => {
+    tunnels.add(request.url);
+    socket.end('HTTP/1.1 403 Forbidden\r\n\r\n');
+  });
+  await once(proxy, 'listening');
+  t.after(() => proxy.close());
+  const host = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  setVariables(t, { http_proxy: `http://${host}`, https_proxy: `http://${host}`, no_proxy: '', NO_PROXY: '' });
+  const plain = await storeWith(t, (_request, response) => response.end('directly'));
+  assert.match(String(Buffer.from((await plain.read('a')) ?? [])), /^127\.0\.0\.1:/);
+  await using secure = await openObjectStore(`s3://bucket?endpoint=https://${host}`, createNodeRuntime());
+  await assert.rejects(secure.read('a'), { code: 'BACKUP_UNAVAILABLE' });
+  assert.deepEqual([...tunnels], [host]);
+});
+
+test('the region of the machine is not looked up for a store with an endpoint', async (t) => {
+  const metadata = createServer((_request, response) => response.end('eu-west-1')).listen(0, '127.0.0.1');
+  await once(metadata, 'listening');
+  t.after(() => metadata.close());
+  setVariables(t, {
+    AWS_EC2_METADATA_SERVICE_ENDPOINT: `http://127.0.0.1:${(metadata.address() as AddressInfo).port}`,
+    AWS_EC2_METADATA_DISABLED: '',
+    AWS_REGION: '',
+    AWS_DEFAULT_REGION: '',
+  });
+  const store = await storeWith(t, (request, response) => response.end(request.headers.authorization));
+  assert.match(String(Buffer.from((await store.read('a')) ?? [])), /\/us-east-1\/s3\//);
+});
+
+test('R2 gets its own region, whatever the variables say', async (t) => {
+  setVariables(t, { AWS_REGION: 'eu-west-1' });
+  assert.equal(await defaultRegion(new URL('https://account.r2.cloudflarestorage.com'), new S3().config), 'auto');
 });

@@ -1,8 +1,10 @@
-import type { S3 } from '@aws-sdk/client-s3';
+import type { ListObjectsV2Output, S3 } from '@aws-sdk/client-s3';
 import { QuorateError } from '../errors/interface.ts';
 import type { Clock } from '../runtime/interface.ts';
+import { requireEncryption } from '../tls/interface.ts';
 import { type AddressingStyle, defaultAddressingStyle } from './addressing-style.ts';
 import type { RequestMeter } from './request-meter.ts';
+import { agentsFor, defaultRegion, endpointHint, endpointOf } from './s3-connection.ts';
 import {
   ObjectRequests,
   type ObjectRequestsOptions,
@@ -32,7 +34,7 @@ export interface S3Target {
   readonly prefix: string;
   /** Undefined for AWS, or what the settings of the AWS tools contain. */
   readonly endpoint?: string | undefined;
-  /** Default: that of the AWS tools, then `us-east-1`. */
+  /** Default: see `defaultRegion`. */
   readonly region?: string | undefined;
   /** Default: what the service at the endpoint is known to need, otherwise `path`. */
   readonly addressingStyle?: AddressingStyle | undefined;
@@ -45,9 +47,12 @@ export interface S3StoreOptions {
   readonly isProbed?: boolean;
   /** Whether a write that may have taken effect is left to the caller to repeat. Default: false. */
   readonly writesOnce?: boolean;
+  /** Whether an `http://` endpoint may be on another machine. Default: false. */
+  readonly allowPlainText?: boolean | undefined;
 }
 
-type OpenedClient = Pick<ObjectRequestsOptions, 'sdk' | 'client' | 'clock'> & S3StoreOptions;
+type OpenedClient = Pick<ObjectRequestsOptions, 'sdk' | 'client' | 'clock'> &
+  S3StoreOptions & { readonly endpoint: URL | undefined };
 
 /** Objects in a bucket of an S3-compatible store. */
 export class S3Store implements ObjectStore {
@@ -56,6 +61,7 @@ export class S3Store implements ObjectStore {
   readonly #objects: ObjectRequests;
   readonly #bucket: string;
   readonly #prefix: string;
+  readonly #endpointHint: string;
   readonly #requests = new Budget(maxRequests);
   /** Whether the store is known to refuse overwriting an object. */
   #isCreateOnly: boolean;
@@ -65,13 +71,14 @@ export class S3Store implements ObjectStore {
   private constructor(
     name: string,
     { bucket, prefix }: S3Target,
-    { sdk, client, clock, meter, isProbed = false }: OpenedClient,
+    { sdk, client, clock, endpoint, meter, isProbed = false }: OpenedClient,
   ) {
     this.#isCreateOnly = isProbed;
     this.name = name;
     this.#client = client;
     this.#bucket = bucket;
     this.#prefix = prefix;
+    this.#endpointHint = endpointHint(endpoint, bucket);
     this.#objects = new ObjectRequests({
       sdk,
       client,
@@ -100,16 +107,20 @@ export class S3Store implements ObjectStore {
     this.clockMs = this.#latestMs - timeMs <= maxOvertakingMs ? this.#latestMs : undefined;
   }
 
+  /** @throws QuorateError INVALID_ARGUMENT */
   static async open(name: string, target: S3Target, clock: Clock, options: S3StoreOptions = {}): Promise<S3Store> {
-    const { meter, writesOnce = false } = options;
+    const { meter, writesOnce = false, allowPlainText = false } = options;
     const sdk = await import('@aws-sdk/client-s3');
-    const { endpoint } = target;
     const { config } = new sdk.S3();
+    const endpoint = await endpointOf(target.endpoint, config);
+    if (endpoint?.protocol === 'http:') {
+      requireEncryption(endpoint, { allowPlainText, remedy: 'Use https:// for the endpoint of the bucket' });
+    }
     const client = new sdk.S3({
-      region: target.region ?? (await defaultRegion(config)),
+      region: target.region ?? (await defaultRegion(endpoint, config)),
       followRegionRedirects: true,
-      ...(endpoint === undefined ? {} : { endpoint }),
-      // Only here is an endpoint from the settings of the AWS tools known. The client forces the path for names that DNS cannot have.
+      ...(endpoint === undefined ? {} : { endpoint: endpoint.href }),
+      // The client forces the path for names that DNS cannot have.
       endpointProvider: ({ ForcePathStyle, ...parameters }, context) => {
         const style = target.addressingStyle ?? defaultAddressingStyle(target.bucket, parameters.Endpoint);
         const isInPath = ForcePathStyle === true || style === 'path';
@@ -124,6 +135,7 @@ export class S3Store implements ObjectStore {
       requestHandler: {
         connectionTimeout: connectionTimeoutMs,
         socketTimeout: idleTimeoutMs,
+        ...agentsFor(endpoint),
       },
     });
     // This step runs for each attempt, because the store also charges for those that the client repeats by itself.
@@ -143,7 +155,7 @@ export class S3Store implements ObjectStore {
           next(request).catch(writesOnce && commandName === 'PutObjectCommand' ? rethrowAsFinal : rethrowAsRetryable),
       { step: 'finalizeRequest', priority: 'low' },
     );
-    return new S3Store(name, target, { ...options, sdk, client, clock });
+    return new S3Store(name, target, { ...options, sdk, client, clock, endpoint });
   }
 
   async create(key: string, content: Uint8Array, signal?: AbortSignal): Promise<boolean> {
@@ -252,6 +264,11 @@ export class S3Store implements ObjectStore {
     do {
       const input = { Bucket: this.#bucket, ...selection, ContinuationToken: token };
       const page = await this.#send(signal, (options) => this.#client.listObjectsV2(input, options));
+      if (!isListing(page)) {
+        throw new QuorateError('BACKUP_REFUSED', `${this.name} answers with something that is no S3 listing`, {
+          hint: this.#endpointHint,
+        });
+      }
       yield page;
       // Some stores send an empty token, or one with the last page.
       const next = page.IsTruncated === false ? undefined : page.NextContinuationToken || undefined;
@@ -269,15 +286,9 @@ export class S3Store implements ObjectStore {
     try {
       return await request(signal === undefined ? {} : { abortSignal: signal });
     } catch (error) {
-      throw s3Error(this.name, error, signal);
+      throw s3Error(this.name, error, signal, this.#endpointHint);
     }
   }
-}
-
-/** As the AWS command line does: from variables, then from the profile. */
-async function defaultRegion({ region }: S3['config']): Promise<string> {
-  const { AWS_REGION, AWS_DEFAULT_REGION } = process.env;
-  return AWS_REGION || AWS_DEFAULT_REGION || (await region().catch(() => 'us-east-1'));
 }
 
 /** Undefined if the object does not exist. */
@@ -298,6 +309,8 @@ interface SdkError {
   readonly message: string;
   /** Of a system error, such as `ECONNREFUSED`. */
   readonly code?: string;
+  /** From the body of an S3 error, such as `NoSuchKey`. */
+  readonly Code?: string;
   readonly $metadata?: { readonly httpStatusCode?: number };
 }
 
@@ -314,6 +327,7 @@ const hints: Readonly<Record<string, string>> = {
   SignatureDoesNotMatch: `The secret does not belong to the key. ${credentialsHint}`,
   ExpiredToken: `The credentials have expired. ${credentialsHint}`,
   AuthorizationHeaderMalformed: regionHint,
+  InvalidRegionName: regionHint,
   PermanentRedirect: regionHint,
   NoSuchBucket: 'Create the bucket, or correct its name.',
   AccessDenied: 'Allow s3:GetObject, s3:PutObject and s3:ListBucket, and s3:DeleteObject to remove old backups.',
@@ -367,30 +381,43 @@ function statusOf(error: unknown): number | undefined {
 }
 
 /**
- * Whether the answer says that the object does not exist. Stores have several names for that, and also answer with 404 if a bucket or a
- * user does not exist.
+ * Whether the answer says that the object does not exist. Stores have several codes for that, and also answer with 404 if a bucket or a
+ * user does not exist. A 404 without a code comes from something else, such as a gateway.
  */
 function isMissingObject(error: unknown): boolean {
-  return statusOf(error) === 404 && !/Bucket|User|Access|Account/.test((error as SdkError).name);
+  const { Code } = error as SdkError;
+  return statusOf(error) === 404 && Code !== undefined && !/Bucket|User|Access|Account/.test(Code);
+}
+
+/** The SDK takes any body of a 200 for a listing, and finds none of these fields in that of another server. */
+function isListing({ Name, IsTruncated, KeyCount, Contents, CommonPrefixes }: ListObjectsV2Output): boolean {
+  return [Name, IsTruncated, KeyCount, Contents, CommonPrefixes].some((field) => field !== undefined);
 }
 
 /**
  * Converts an error of the AWS SDK. It is not kept as the cause, because it contains the request with its signature, and messages
  * can contain commands and keys.
  */
-function s3Error(store: string, error: unknown, signal: AbortSignal | undefined): QuorateError {
+function s3Error(
+  store: string,
+  error: unknown,
+  signal: AbortSignal | undefined,
+  misdirectedHint: string,
+): QuorateError {
   if (signal?.aborted) {
     return new QuorateError('CANCELLED', `the request to ${store} was cancelled`);
   }
-  const { name, message, code } = error as SdkError;
+  const { name, message, code, Code } = error as SdkError;
   const status = statusOf(error);
   if (status === undefined && name !== 'CredentialsProviderError') {
     return new QuorateError('BACKUP_UNAVAILABLE', `${store} cannot be reached: ${code ?? message}`);
   }
   const isServerError = status !== undefined && status >= 500 && status !== 501;
+  // A store reports no missing key for a listing, unless the endpoint makes the name of the bucket a key.
+  const isMisdirected = isMissingObject(error) || (Code === undefined && (status === 200 || status === 404));
   return new QuorateError(
     isServerError || isTemporaryRefusal(error) ? 'BACKUP_UNAVAILABLE' : 'BACKUP_REFUSED',
-    `${store} answers with ${name}`,
-    { hint: hints[name] },
+    `${store} answers with ${isMisdirected && Code === undefined ? `the status ${status}, but not as S3 does` : name}`,
+    { hint: isMisdirected ? misdirectedHint : hints[name] },
   );
 }

@@ -63,9 +63,14 @@ export async function openBucketCoordinator(
   runtime: Runtime,
   meter?: RequestMeter,
 ): Promise<CoordinatorClient> {
-  const { backupKeyFile, coordinatorTimeoutMs } = settings;
+  const { backupKeyFile, coordinatorTimeoutMs, allowPlainText } = settings;
   const seal = { key: backupKeyFile === undefined ? undefined : readKeyFile(backupKeyFile) };
-  const store = await openObjectStore(bucketUrlOf(settings), runtime, { meter, isProbed: true, writesOnce: true });
+  const store = await openObjectStore(bucketUrlOf(settings), runtime, {
+    meter,
+    isProbed: true,
+    writesOnce: true,
+    allowPlainText,
+  });
   const timeoutMs = Math.max(coordinatorTimeoutMs, minBucketTimeoutMs);
   return new CoordinatorClient(await BucketCoordinator.open({ store, seal, timeoutMs }, runtime), runtime);
 }

@@ -207,6 +207,6 @@ async function listen(node: Node, options: HostOptions): Promise<GrpcServer | un
 async function checkForLater(options: HostOptions, runtime: Runtime): Promise<void> {
   const { backup, tls } = nodeOptions(options);
   using _certificate = openCertificate(runtime, tls, []);
-  await using backups = new NodeBackups(runtime, backup);
+  await using backups = new NodeBackups(runtime, { ...backup, allowPlainText: tls.allowPlainText });
   await backups.validateTargets();
 }

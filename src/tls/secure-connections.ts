@@ -277,6 +277,26 @@ export function isLoopback(host: string): boolean {
   return family === 0 ? host.toLowerCase() === 'localhost' : loopback.check(host, family === 6 ? 'ipv6' : 'ipv4');
 }
 
+/** The same for the host of a URL. */
+export function isLoopbackUrl({ hostname }: URL): boolean {
+  return isLoopback(hostname.replace(/^\[|\]$/g, ''));
+}
+
+/**
+ * Refuses the URL of an unencrypted service on another machine, unless the user has allowed that.
+ * @throws QuorateError INVALID_ARGUMENT
+ */
+export function requireEncryption(
+  url: URL,
+  { allowPlainText, remedy }: { readonly allowPlainText: boolean; readonly remedy: string },
+): void {
+  if (!allowPlainText && !isLoopbackUrl(url)) {
+    throw new QuorateError('INVALID_ARGUMENT', `the connection to ${url.host} would not be encrypted`, {
+      hint: `${remedy}, or add --allow-plain-text if others cannot read the network.`,
+    });
+  }
+}
+
 /** Networks of containers and virtual machines on this one, which others cannot reach. */
 const virtualNetwork = /^(docker|br-[0-9a-f]{12}$|veth|virbr|cni|flannel|cali|podman|lxcbr|lxdbr)/;
 
@@ -311,6 +331,9 @@ export interface ChannelSecurity {
   readonly options: ChannelOptions;
 }
 
+/** gRPC would send every call to the proxy in `https_proxy`, which is meant for the internet, even calls to this machine. */
+const withoutProxy: ChannelOptions = { 'grpc.enable_http_proxy': 0 };
+
 /** Maximum number of hosts whose credentials are kept. */
 const maxKeptCredentials = 100;
 
@@ -330,12 +353,12 @@ const keptCredentials = new Map<string, KeptCredentials>();
 export function channelSecurity(host: string, security: ConnectionSecurity = plainOnLoopback): ChannelSecurity {
   if (security.kind === 'plain') {
     requirePlainText(host, security.beyondLoopback);
-    return { credentials: credentials.createInsecure(), options: {} };
+    return { credentials: credentials.createInsecure(), options: withoutProxy };
   }
   return {
     credentials: secureCredentials(host, security),
     // gRPC sends the host as the server name, but TLS does not allow IP addresses there (RFC 6066, section 3).
-    options: net.isIP(host) === 0 ? {} : { 'grpc.ssl_target_name_override': 'localhost' },
+    options: net.isIP(host) === 0 ? withoutProxy : { ...withoutProxy, 'grpc.ssl_target_name_override': 'localhost' },
   };
 }
 

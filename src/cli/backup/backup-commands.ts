@@ -298,6 +298,9 @@ async function withArchive<T>(
     using client = context.connect(connection);
     return await use(client.backups);
   }
-  await using backups = new NodeBackups(context.runtime, { backupKeyFile: keyFile });
+  await using backups = new NodeBackups(context.runtime, {
+    backupKeyFile: keyFile,
+    allowPlainText: connection.allowPlainText,
+  });
   return await use(new LocalArchive(backups));
 }

@@ -138,7 +138,7 @@ async function restoreOffline(
       hint: 'Add --from s3://BUCKET/PREFIX or --from file:///FOLDER.',
     });
   }
-  await using node = await openOffline(context, directory, values.backupKeyFile);
+  await using node = await openOffline(context, directory, values);
   await restoreInto(context, values, request, node);
   if (!request.dryRun) {
     writeProblems(context.streams, await placeRestoredFiles(node, { isWholeNode: request.database === '' }));
@@ -257,16 +257,20 @@ const options = {
 } as const;
 
 /** Opens a data folder without a server. @throws QuorateError DATABASE_LOCKED if a server uses it */
-async function openOffline(context: CommandContext, directory: string, keyFile: string | undefined): Promise<Node> {
+async function openOffline(
+  context: CommandContext,
+  directory: string,
+  { backupKeyFile, allowPlainText }: { readonly backupKeyFile: string | undefined; readonly allowPlainText: boolean },
+): Promise<Node> {
   const { runtime, env } = context;
   const { values } = parseOptions(options, { env, files: runtime.files });
   return await Node.open(
     {
       directory,
       replication: noReplication,
-      backup: { backupKeyFile: keyFile },
+      backup: { backupKeyFile },
       security: values,
-      tls: values,
+      tls: { ...values, allowPlainText },
       limits: values,
       databaseLimits: values,
       replicationLimits: values,

@@ -1,6 +1,6 @@
 import { defineOptions, type OptionValues, option } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { isLoopback } from '../../tls/interface.ts';
+import { requireEncryption } from '../../tls/interface.ts';
 import type { CommandContext } from '../command-context.ts';
 import { readText } from './change-client.ts';
 import type { Sink } from './sink.ts';
@@ -71,9 +71,7 @@ function checkAddress(flag: string, text: string, protocols: readonly string[], 
       hint: `Use ${protocols.map((protocol) => `${protocol}//HOST`).join(' or ')}, without a password.`,
     });
   }
-  if (url.protocol === protocols[0] && !allowPlainText && !isLoopback(url.hostname.replace(/^\[|\]$/g, ''))) {
-    throw new QuorateError('INVALID_ARGUMENT', `the connection to ${url.host} would not be encrypted`, {
-      hint: `Use ${protocols[1]}// for ${flag}, or add --allow-plain-text if others cannot read the network.`,
-    });
+  if (url.protocol === protocols[0]) {
+    requireEncryption(url, { allowPlainText, remedy: `Use ${protocols[1]}// for ${flag}` });
   }
 }

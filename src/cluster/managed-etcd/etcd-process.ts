@@ -295,9 +295,12 @@ function problemOf(text: string): QuorateError {
   return new QuorateError(code, `etcd does not run: ${text}`, { hint });
 }
 
-/** The environment for etcd, without variables named ETCD_…: they act as flags, and may be meant for another etcd on this machine. */
+/**
+ * The environment for etcd. Variables named ETCD_… act as flags, and may be meant for another etcd on this machine. Those of a proxy would
+ * divert the traffic between the members.
+ */
 function etcdEnvironment(): NodeJS.ProcessEnv {
-  const others = Object.entries(process.env).filter(([name]) => !name.startsWith('ETCD_'));
+  const others = Object.entries(process.env).filter(([name]) => !/^ETCD_|^(https?|all|grpc)_proxy$/i.test(name));
   // Version 3.4 refuses to start on ARM without this variable, although it is only less tested there.
   return { ...Object.fromEntries(others), ETCD_UNSUPPORTED_ARCH: process.arch };
 }

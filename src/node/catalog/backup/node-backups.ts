@@ -53,14 +53,14 @@ export class NodeBackups implements AsyncDisposable {
   /** @param usersDatabase the database with the users of the node @throws QuorateError INVALID_ARGUMENT for an invalid key; IO_ERROR */
   constructor(
     runtime: Runtime,
-    options: Partial<BackupOptions> = {},
+    { allowPlainText = false, ...options }: Partial<BackupOptions> & { readonly allowPlainText?: boolean } = {},
     usersDatabase: () => Pick<Database, 'databaseId'> | undefined = () => undefined,
   ) {
     const { backupTo, backupKeyFile, seedFrom, ...settings } = { ...limitValues(backupOptions, {}), ...options };
     this.runtime = runtime;
     this.#usersDatabase = usersDatabase;
     this.retentionClock = new RetentionClock(runtime);
-    this.targetStores = new BackupTargets(runtime, (target) => target === this.bucketTarget);
+    this.targetStores = new BackupTargets(runtime, (target) => target === this.bucketTarget, { allowPlainText });
     this.defaultTargets = backupTo === undefined ? [] : parseTargetList(backupTo);
     this.seal = { key: backupKeyFile === undefined ? undefined : readKeyFile(backupKeyFile) };
     this.seedFrom = seedFrom;
@@ -151,8 +151,15 @@ class BackupTargets implements AsyncDisposable {
   readonly #stores = new Map<string, Promise<ObjectStore>>();
   readonly #meters = new Map<string, RequestMeter>();
   readonly #isProbed: (target: string) => boolean;
+  /** Whether an `http://` store may be on another machine. */
+  readonly allowPlainText: boolean;
 
-  constructor(runtime: Runtime, isProbed: (target: string) => boolean) {
+  constructor(
+    runtime: Runtime,
+    isProbed: (target: string) => boolean,
+    { allowPlainText }: { readonly allowPlainText: boolean },
+  ) {
+    this.allowPlainText = allowPlainText;
     this.#runtime = runtime;
     this.#isProbed = isProbed;
   }
@@ -162,7 +169,11 @@ class BackupTargets implements AsyncDisposable {
    * @throws QuorateError INVALID_ARGUMENT
    */
   open(target: string): Promise<ObjectStore> {
-    const options = { meter: this.meterOf(target), isProbed: this.#isProbed(target) };
+    const options = {
+      meter: this.meterOf(target),
+      isProbed: this.#isProbed(target),
+      allowPlainText: this.allowPlainText,
+    };
     const store = this.#stores.get(target) ?? openObjectStore(target, this.#runtime, options);
     this.#stores.set(target, store);
     store.catch(() => this.#stores.delete(target));

@@ -11,7 +11,8 @@ async function restoredDigest(request: TestRestoreRequest): Promise<RestoredStat
   const runtime = createNodeRuntime();
   // Doubling the required free space makes the restore fail before it fills the disk so far that live databases refuse writes.
   const limits = { ...request.limits, minFreeBytes: 2 * request.limits.minFreeBytes };
-  await using store = await openObjectStore(target, runtime);
+  // The node has read this target to find the transaction, so its options allow the connection.
+  await using store = await openObjectStore(target, runtime, { allowPlainText: true });
   try {
     const backup = await BackupReader.open(store, name, { key, databaseId });
     // This throwaway copy belongs to no node.

@@ -125,13 +125,13 @@ function entryOf({ txId, term, timeMs, sizeBytes, operations }: LogRecord): Back
 
 /** Opens the backup of a database. @throws QuorateError as `openBackup` does */
 export async function openPastBackup(
-  { database, databaseId, targets, key }: PastSource,
+  { database, databaseId, targets, key, allowPlainText }: PastSource,
   runtime: Runtime,
   point: RestorePoint = { kind: 'latest' },
 ): Promise<AsyncDisposable & { readonly backup: BackupReader }> {
   await using resources = new AsyncDisposableStack();
   const stores = await Promise.all(
-    targets.map(async (target) => resources.use(await openObjectStore(target, runtime))),
+    targets.map(async (target) => resources.use(await openObjectStore(target, runtime, { allowPlainText }))),
   );
   const { backup } = await openBackup(stores, database, { key, databaseId, point });
   const opened = resources.move();

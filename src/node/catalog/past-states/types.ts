@@ -16,6 +16,8 @@ export interface PastSource {
   readonly file: string;
   /** URLs of its backups. */
   readonly targets: readonly string[];
+  /** Whether an `http://` store may be on another machine. Default: false. */
+  readonly allowPlainText?: boolean;
   /** The key of the backups, if they are encrypted. */
   readonly key: Uint8Array | undefined;
 }

@@ -151,7 +151,9 @@ export class RowRecovery {
       const databaseId = Buffer.from(database.requireContent()).toString('hex');
       // `targets` are the URLs of the backups, and `seal.key` is their encryption key, if they have one.
       const { targets } = managedDatabase.backup;
-      const source = { database: name, databaseId, file: database.filePath, targets, key: this.#node.backups.seal.key };
+      const { seal, targetStores } = this.#node.backups;
+      const { allowPlainText } = targetStores;
+      const source = { database: name, databaseId, file: database.filePath, targets, allowPlainText, key: seal.key };
       return await action(source, database, managedDatabase);
     });
   }

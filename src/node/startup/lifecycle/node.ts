@@ -234,7 +234,8 @@ export class Node implements AsyncDisposable {
     opening.use(await onLocked?.());
     await renewCertificate(runtime, options.tls, certificateNames(options));
     let node: Node | undefined;
-    const backups = new NodeBackups(runtime, options.backup, () => node?.databases.find(systemDatabaseName));
+    const backupOptions = { ...options.backup, allowPlainText: options.tls.allowPlainText };
+    const backups = new NodeBackups(runtime, backupOptions, () => node?.databases.find(systemDatabaseName));
     const readServerId = async () => {
       await node?.databases.find(systemDatabaseName)?.openIfPending();
       return backups.serverId;
