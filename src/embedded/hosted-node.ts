@@ -24,7 +24,7 @@ import { hasJoinedProcesses } from './processes/joined-lock.ts';
 import { JoinedNode, type OwnNode } from './processes/joined-node.ts';
 import { ProcessServer } from './processes/process-server.ts';
 import type { OpenedNode } from './processes/served-process.ts';
-import { bucketCluster, memberOptions, nodeOptions } from './server-options.ts';
+import { bucketCluster, defaultListenHost, memberOptions, nodeOptions } from './server-options.ts';
 
 /** What a node gets from its thread. */
 interface HostServices {
@@ -199,7 +199,7 @@ async function listen(node: Node, options: HostOptions): Promise<GrpcServer | un
   if (options.listen === undefined) {
     return undefined;
   }
-  const { host = '127.0.0.1', port = defaultPort } = options.listen;
+  const { host = defaultListenHost, port = defaultPort } = options.listen;
   return await GrpcServer.listen(rpcContext(node), { host, port });
 }
 

@@ -15,12 +15,16 @@ import { nodeFileSystem as files, type Logger } from '../runtime/interface.ts';
 import { type ServerOptions, serverOptionsOf } from '../server/interface.ts';
 import { type HostOptions, tlsSettings } from './node-options.ts';
 
+/** The address of a node that is told to listen, but not where. */
+export const defaultListenHost = '127.0.0.1';
+
 export function nodeOptions(options: HostOptions): NodeOptions {
   const { directory, name, adminPassword, limits, tls, backup, requiredDatabase, hasOnlyReplicas } = options;
   return {
     requiredDatabase,
     hasOnlyReplicas,
     directory,
+    host: options.listen && (options.listen.host ?? defaultListenHost),
     name,
     adminPassword,
     backup,

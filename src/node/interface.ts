@@ -107,7 +107,7 @@ export {
 } from './requests/restore/restored-files.ts';
 export { copyRowsBack } from './requests/restore/row-writer.ts';
 export { applicationWaitMs } from './startup/bucket/bucket-start.ts';
-export { advertisedAddress } from './startup/lifecycle/choose-mode.ts';
+export { advertisedAddress, checkTlsOptions } from './startup/lifecycle/choose-mode.ts';
 export { Node } from './startup/lifecycle/node.ts';
 export { admissionRequestSchema } from './startup/managed/admission.ts';
 export { recoverCluster } from './startup/managed/cluster-etcd.ts';

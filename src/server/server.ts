@@ -1,8 +1,15 @@
 import type { HranaLimits } from '../config/interface.ts';
 import type { NodeAddress, NodeOptions } from '../node/interface.ts';
-import { advertisedAddress, EventLoopWatch, HungWriters, Node, restoreIfEmpty, version } from '../node/interface.ts';
+import {
+  advertisedAddress,
+  checkTlsOptions,
+  EventLoopWatch,
+  HungWriters,
+  Node,
+  restoreIfEmpty,
+  version,
+} from '../node/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
-import { checkListening } from '../tls/interface.ts';
 import { type SpanExport, startTracing, type TracingOptions } from '../tracing/interface.ts';
 import { GrpcServer } from './grpc/grpc-server.ts';
 import { rpcContext } from './grpc/rpc.ts';
@@ -68,7 +75,7 @@ export class Server implements AsyncDisposable {
     signal?: AbortSignal,
     serveBeside?: ServeBeside,
   ): Promise<Server> {
-    checkListening(options.host, options.tls);
+    checkTlsOptions(options);
     await using resources = new AsyncDisposableStack();
     const advertiseAddress = await advertisedAddress(options.host, options.cluster);
     const cluster = options.cluster && { ...options.cluster, advertiseAddress };

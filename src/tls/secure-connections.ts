@@ -49,11 +49,12 @@ export class ServerCertificate implements Disposable {
     renew: () => Promise<void>,
   ): ServerCertificate {
     const certificate = new ServerCertificate(runtime, paths, renew);
-    certificate.#schedule.every(intervalMs, () => void certificate.#refresh());
+    certificate.#schedule.every(intervalMs, () => void certificate.refresh());
     return certificate;
   }
 
-  async #refresh(): Promise<void> {
+  /** Renews the files if necessary, and reloads them. */
+  async refresh(): Promise<void> {
     try {
       await this.#renew();
     } catch (thrown) {

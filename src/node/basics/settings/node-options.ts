@@ -47,6 +47,8 @@ export interface NodeOptions {
   readonly directory: string;
   /** Display name of the node. Default: the stored name. */
   readonly name?: string | undefined;
+  /** The address on which its endpoints will listen; undefined without any. */
+  readonly host?: string | undefined;
   /** Database for HTTP requests that name none. Default: `defaultdb`, if there are no other databases. */
   readonly httpDatabase?: string | undefined;
   /** Whether a plain BEGIN takes the write lock at its first write or at its first statement. Default: `deferred`. */

@@ -19,7 +19,7 @@ export class BucketMode extends ClusterMode {
   #isFirstStart = false;
 
   constructor(options: NodeOptions, bucket: OpenedBucket) {
-    super({ ...options, cluster: bucket.cluster });
+    super({ ...options, cluster: bucket.cluster, tls: bucket.authority?.settings ?? options.tls });
     this.#bucket = bucket;
   }
 
@@ -34,6 +34,7 @@ export class BucketMode extends ClusterMode {
     backups.guard.release();
     const clusterSecret = settings.clusterSecret ?? (await createSharedSecret(coordinator, runtime));
     security.useClusterSecret(clusterSecret);
+    await this.#bucket.authority?.publish(clusterSecret, node.certificate);
     for (const name of [systemDatabaseName, defaultDatabaseName].filter((one) => !groupNames.has(one))) {
       await ensureBuiltInDatabase({ options, runtime, databases, isWanted: () => false }, name, name);
     }

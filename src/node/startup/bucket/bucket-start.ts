@@ -30,6 +30,7 @@ import { namesWithLocalData, requireNoLocalData } from '../modes/cluster-joining
 import type { BucketGroups } from './bucket-groups.ts';
 import { removeCopiesWithoutGroup } from './missed-deletions.ts';
 import { findDatabaseOfFile, type NodeWithFiles, noteRenamedFile } from './renamed-file.ts';
+import { SharedAuthority } from './shared-authority.ts';
 
 /** The key in the coordinator with the secret that nodes use if they are given none. */
 const secretKey = 'cluster-secret';
@@ -74,14 +75,17 @@ type UngroupedNode = Omit<StartingNode, 'requireGroups'>;
 export interface OpenedBucket {
   readonly coordinator: CoordinatorClient;
   readonly cluster: ClusterSettings;
+  /** Undefined unless the certificate of the node comes from the bucket. */
+  readonly authority: SharedAuthority | undefined;
 }
 
 /** @throws QuorateError INVALID_ARGUMENT, COORDINATOR_UNAVAILABLE, BACKUP_REFUSED, BACKUP_KEY_REQUIRED … */
 export async function openBucket(
-  { backup, replication }: NodeOptions,
+  options: NodeOptions,
   cluster: ClusterSettings,
   backups: NodeBackups,
 ): Promise<OpenedBucket> {
+  const { backup, replication } = options;
   const { runtime, targetStores } = backups;
   if (replication.enabled || !cluster.nodeLease) {
     const option = replication.enabled ? '--replication-enabled' : '--no-node-lease';
@@ -91,13 +95,24 @@ export async function openBucket(
   const target = bucketUrlOf(settings);
   const coordinator = await openBucketCoordinator(settings, runtime, targetStores.meterOf(target));
   try {
-    const clusterSecret = cluster.clusterSecret ?? (await coordinator.get(secretKey))?.value;
+    const secret = readSecret(coordinator, cluster);
+    const [clusterSecret, authority] = await Promise.all([
+      secret,
+      SharedAuthority.open(coordinator, options, secret, runtime),
+    ]);
     backups.bucketTarget = target;
-    return { coordinator, cluster: { ...cluster, clusterSecret } };
+    return { coordinator, cluster: { ...cluster, clusterSecret }, authority };
   } catch (error) {
     await coordinator[Symbol.asyncDispose]();
     throw error;
   }
+}
+
+async function readSecret(
+  coordinator: CoordinatorClient,
+  { clusterSecret }: ClusterSettings,
+): Promise<string | undefined> {
+  return clusterSecret ?? (await coordinator.get(secretKey))?.value;
 }
 
 /** Stores a secret, or returns that of a faster node. @throws QuorateError COORDINATOR_UNAVAILABLE */
@@ -290,7 +305,15 @@ async function takeOverChangedFile(node: StartingNode, name: string): Promise<vo
 
 async function hasNoTables({ databases }: StartingNode): Promise<boolean> {
   const isLocal = databases.find(defaultDatabaseName)?.specification.mayCreateGroup === true;
-  return !isLocal || (await databases.isEmpty(defaultDatabaseName));
+  try {
+    return !isLocal || (await databases.isEmpty(defaultDatabaseName));
+  } catch (error) {
+    // A node that started at the same time has won the race, and its database replaces this one during the query.
+    if (isQuorateError(error) && error.code === 'DATABASE_UNLOADED') {
+      return false;
+    }
+    throw error;
+  }
 }
 
 /** Another node has created the same group first, and `GroupReconciler` replaces the built-in database of this one. */

@@ -1,10 +1,12 @@
 /** The one place that knows all cluster modes. */
 import { QuorateError } from '../../../errors/interface.ts';
+import { checkListening } from '../../../tls/interface.ts';
 import { addressTowardsEtcd, firstAddress } from '../../basics/settings/advertised-address.ts';
 import type { ClusterSettings, NodeOptions } from '../../basics/settings/node-options.ts';
 import type { NodeBackups } from '../../catalog/backup/node-backups.ts';
 import { BucketMode } from '../bucket/bucket-mode.ts';
 import { openBucket } from '../bucket/bucket-start.ts';
+import { usesSharedAuthority } from '../bucket/shared-authority.ts';
 import type { Admission } from '../managed/admission.ts';
 import { ManagedMode } from '../managed/managed-mode.ts';
 import { ClusterMode, type ModeHost } from '../modes/cluster-mode.ts';
@@ -18,6 +20,13 @@ export async function chooseMode(options: NodeOptions, backups: NodeBackups): Pr
       return new ManagedMode(options);
     default:
       return new ClusterMode(options);
+  }
+}
+
+/** Checks the TLS options before the node opens, unless its mode will complete them. @throws QuorateError INVALID_ARGUMENT */
+export function checkTlsOptions(options: NodeOptions & { readonly host: string }): void {
+  if (options.cluster?.coordinator !== 'bucket' || !usesSharedAuthority(options)) {
+    checkListening(options.host, options.tls);
   }
 }
 

@@ -232,7 +232,6 @@ export class Node implements AsyncDisposable {
     const lock = () => NodeDirectory.open(options.directory, runtime);
     const directory = opening.use(await lockAfterUnusedNode(options.directory, runtime, lock));
     opening.use(await onLocked?.());
-    await renewCertificate(runtime, options.tls, certificateNames(options));
     let node: Node | undefined;
     const backupOptions = { ...options.backup, allowPlainText: options.tls.allowPlainText };
     const backups = new NodeBackups(runtime, backupOptions, () => node?.databases.find(systemDatabaseName));
@@ -242,6 +241,7 @@ export class Node implements AsyncDisposable {
     };
     backups.folderOwner = hasCoordinator(options) ? undefined : FolderOwner.open({ directory, runtime, readServerId });
     const mode = opening.use(await chooseMode(options, backups));
+    await renewCertificate(runtime, mode.options.tls, certificateNames(mode.options));
     node = new Node(mode.options, runtime, { directory, backups, signal, mode });
     opening.move();
     return node;

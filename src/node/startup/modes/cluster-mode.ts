@@ -5,6 +5,7 @@
 import { CompanionProcess, type ManagedEtcd, type OpenCompanion, openCoordinator } from '../../../cluster/interface.ts';
 import type { EtcdMember } from '../../../proto/interface.ts';
 import { isFastPathOn, type Runtime } from '../../../runtime/interface.ts';
+import type { ServerCertificate } from '../../../tls/interface.ts';
 import type { FileRegistry } from '../../basics/data-directory/file-registry.ts';
 import type { NodeDirectory, NodeIdentity } from '../../basics/data-directory/node-directory.ts';
 import { defaultDatabaseName, systemDatabaseName } from '../../basics/settings/database-names.ts';
@@ -28,6 +29,8 @@ export interface ModeHost {
   readonly databases: DatabaseCatalog;
   readonly backups: NodeBackups;
   readonly security: Security;
+  /** Undefined for plain text. */
+  readonly certificate?: ServerCertificate | undefined;
   /** Undefined in an application. */
   readonly httpUrl: string | undefined;
   readonly groups: Groups | undefined;
