@@ -9,7 +9,7 @@ import { createNodeRuntime, type Runtime } from '../../../runtime/interface.ts';
 import { maxConcurrentLoginsPerAddress, PasswordAuthenticator } from './password-authenticator.ts';
 import { hashPassword, PasswordCache, verifyPassword } from './passwords.ts';
 import type { Grant } from './permissions.ts';
-import { publicKeyOf, TokenKeys } from './token-keys.ts';
+import { publicKeyOf, type ScopedGrant, signToken, TokenKeys } from './token-keys.ts';
 import { TokenRegistry } from './token-registry.ts';
 import { ClusterUsers, type StoredKey, type StoredUser } from './user-directory.ts';
 
@@ -317,6 +317,18 @@ test('each permission contains what it says, on its database only, and * is ever
     assert.equal(found.join(' '), expected);
     assert.equal(identity.isSysadmin, false);
   }
+});
+
+test('a scope without ids, as version 0.4.0 has issued it, is valid until its database is deleted', async (t) => {
+  const { runtime, keyPath } = fixture(t);
+  const node = await authenticator(runtime, keyPath);
+  const scope = [{ database: 'shop', permission: 'read' }] as ScopedGrant[];
+  const identity = node.whose(signToken({ ...node.tokens.newClaims(node.admin, dayMs), scope }, node.keys.signingKey));
+  assert.equal(identity.may('shop', 'read'), true);
+  node.stored.databaseIds.set('shop', 1);
+  assert.throws(() => identity.require('shop', 'read'), { code: 'PERMISSION_DENIED', message: /was deleted/ });
+  // Another node, to which this one relays a request, must not take the token for one without a scope.
+  assert.deepEqual([identity.scope, identity.isUnscoped], [[], false]);
 });
 
 test('a token with a scope may what both its user and the scope allow, and is no super-admin', async (t) => {
