@@ -36,6 +36,8 @@ interface Failure {
 /** The first line of a command that begins a cluster, or joins one. */
 interface Started {
   readonly tokensFile: string;
+  /** Released versions print the tokens instead. */
+  readonly tokens?: readonly string[];
 }
 
 export const machineNames = ['one', 'two', 'three', 'four'] as const;
@@ -129,6 +131,10 @@ export class Machines {
   async create(name: MachineName, ...flags: string[]): Promise<readonly string[]> {
     const begin = ['cluster', 'create', '--node-name', name, ...this.#machine(name).flags, ...flags];
     const event = await this.#start(name, begin, 'join-tokens');
+    if (event.tokens !== undefined) {
+      assert.notDeepEqual(this.serverCommand, serverCommand, 'the join tokens are in the log');
+      return event.tokens;
+    }
     // The folder can be on a disk that only this machine sees.
     const [program = '', ...args] = [...this.#machine(name).prefix, 'cat', event.tokensFile];
     const tokens = execFileSync(program, args, { encoding: 'utf8' }).trim().split('\n');

@@ -7,7 +7,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
-import { update } from '../replica-commands.ts';
+import { systemTables } from '../../src/node/clients/auth/user-administration.ts';
+import { command as runCommand, update } from '../replica-commands.ts';
 import { follow, ServerFixture, shows, sqliteFile } from '../server-process.ts';
 import { releaseMissing, unpackRelease } from './released-version.ts';
 
@@ -67,5 +68,17 @@ test('systemdb is upgraded when a node takes it over from the released version',
   await replica.until('systemdb', shows(tipTxId));
   assert.equal(version(), 0);
   await (await replica.client()).updateDatabase({ ...update({ role: 'primary', force: true }), database: 'systemdb' });
-  assert.equal(version(), 1);
+  assert.equal(version(), systemTables.steps.length);
+});
+
+test('a server starts for its upgrade although systemdb waits for a replica that is away', {
+  skip: releaseMissing,
+}, async (t) => {
+  const fixture = new ServerFixture(t);
+  const former = await fixture.startWith('server', { command: unpackRelease(path.join(fixture.root, 'release')) });
+  const flags = ['--replication-sync-enabled', '--replication-sync-acks=1'];
+  assert.equal((await runCommand(fixture, former, 'database', 'update', 'systemdb', ...flags)).exitCode, 0);
+  await former.stop();
+  const server = await fixture.start('server');
+  await server.execute('defaultdb', 'CREATE TABLE note (text)');
 });

@@ -172,6 +172,8 @@ export class Security implements Disposable {
     }
     const request = { user: adminUser, adminPassword };
     return await this.audit.run({ action: 'server.start', user: '', address: '', request, isVital: true }, async () => {
+      // A replica that is away must not keep the server from starting, and a promoted one repeats the upgrade if it lacks it.
+      await this.users.upgradeTables({ acks: { kind: 'async' } });
       const generated = await this.users.ensureAdmin(adminPassword, applied);
       await this.publishKeys();
       return generated;

@@ -2,7 +2,7 @@
  * The tables of `systemdb`, the replicated database that holds the users of a server, and all changes to them. Each token carries the token
  * generation of its user, a random value; replacing that value revokes all tokens of the user.
  */
-import type { Database } from '../../../database/interface.ts';
+import type { Database, TransactOptions } from '../../../database/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../../errors/interface.ts';
 import { latestVersion, missingSteps, type Runtime, type StoredFormat } from '../../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../../sqlite/interface.ts';
@@ -386,11 +386,11 @@ export class UserAdministration {
   }
 
   /** Creates the tables, or adds those that an earlier version lacks. A newer primary may have added more. */
-  async upgradeTables(): Promise<void> {
+  async upgradeTables(options?: Pick<TransactOptions, 'acks'>): Promise<void> {
     const latest = latestVersion(systemTables);
     const steps = missingSteps(systemTables, Math.min(this.#tableVersion, latest), 'systemdb');
     if (steps.length > 0) {
-      await this.#transact([...steps.flat(), { sql: `PRAGMA user_version = ${latest}` }]);
+      await this.#transact([...steps.flat(), { sql: `PRAGMA user_version = ${latest}` }], options);
     }
   }
 
@@ -472,7 +472,7 @@ export class UserAdministration {
     }
   }
 
-  async #transact(statements: readonly Statement[]): Promise<readonly StatementResult[]> {
-    return (await this.#options.database().writer.transact(statements)).results;
+  async #transact(statements: readonly Statement[], options?: TransactOptions): Promise<readonly StatementResult[]> {
+    return (await this.#options.database().writer.transact(statements, options)).results;
   }
 }
