@@ -267,13 +267,14 @@ export class NodeHost {
     return this.#isOrdinaryPrimary(database);
   }
 
-  /** A channel to the writer of the database; to that of its primary for a replica that forwards writes, and in a cluster. */
+  /** A channel to the writer of the database; to that of its primary for a replica that forwards writes, and in a cluster. The node checks each write of a multi-primary member. */
   async #connect(
     database: Database,
     { signals, isMovable = false }: HostCalls['attach']['request'],
   ): Promise<WriterChannel> {
     const { role, replication } = database.settings;
-    const isDirect = !isMovable && this.#node.groups === undefined;
+    const isMember = this.#node.databases.get(database.name).specification.kind === 'member';
+    const isDirect = !isMovable && !isMember && this.#node.groups === undefined;
     if (isDirect && (role === 'primary' || replication.forwardWrites !== true)) {
       return await database.connectWriter();
     }

@@ -47,6 +47,8 @@ export interface ExporterOptions {
   readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
   /** See `Database.firstNeededTxId`. */
   readonly firstNeededTxId?: (() => number) | undefined;
+  /** Whether the database is a multi-primary member, whose log has the writes that its hub may lack. */
+  readonly hasUnmergedLog?: (() => boolean) | undefined;
   /** Sends the heartbeats of all databases to a node in one message. Default: each session sends its own heartbeats. */
   readonly heartbeats?: CoalescedHeartbeats | undefined;
   /** Limits the direct connections of all databases of a node. Default: no limit. */
@@ -159,7 +161,11 @@ export class Exporter {
       const repair = this.#options.lastRepair?.();
       // A snapshot from the backup comes without the log before it.
       const firstNeededTxId = (request.withHistory ? this.#options.firstNeededTxId?.() : undefined) ?? Infinity;
-      const backups = request.backups.filter(({ txId }) => txId > (repair?.txId ?? -1) && txId < firstNeededTxId);
+      // A node of a member's group can become its primary, and must then send the hub what that lacks.
+      const needsLog = request.withHistory && user.isNode && this.#options.hasUnmergedLog?.() === true;
+      const backups = request.backups.filter(
+        ({ txId }) => !needsLog && txId > (repair?.txId ?? -1) && txId < firstNeededTxId,
+      );
       await exportSnapshot(
         { ...request, backups },
         {
@@ -172,6 +178,7 @@ export class Exporter {
           // After a repair, a node may discard transactions that it has acknowledged, so it must not get an older snapshot that others
           // share.
           needsNewest: repair !== undefined && user.isNode,
+          needsLog,
           send: meteredSend,
           signal: combinedSignal,
         },

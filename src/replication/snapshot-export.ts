@@ -47,6 +47,8 @@ export interface SnapshotExportOptions {
   readonly onHigherTerm?: ((term: number) => void) | undefined;
   /** Whether the replica may discard transactions that it has acknowledged, so that an earlier snapshot must not be shared with it. */
   readonly needsNewest?: boolean | undefined;
+  /** Whether the replica needs the log before the snapshot, even that of a partial database. */
+  readonly needsLog?: boolean | undefined;
   /** Sends a message; resolves when its buffer can be reused and the receiver accepts more. */
   readonly send: (message: NonNullable<ExportSnapshotResponse['message']>) => Promise<void>;
   /** Cancels the transfer. */
@@ -108,11 +110,15 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
     }
     await sendPart(lease, part, pacing, { ...options, isCompressed: refresh !== undefined });
   }
-  // The log of a partial database has data that is no longer published.
-  if (request.withHistory && !source.isPartial()) {
+  if (getsHistory(request, options)) {
     await sendHistory(header.position.txId, pacing, options);
   }
   await send({ $case: 'end', value: { sha256: Buffer.from(await lease.sha256()) } });
+}
+
+/** The log of a partial database has data that is no longer published, so only a replica that cannot do without gets it. */
+function getsHistory({ withHistory }: ExportSnapshotRequest, { source, needsLog }: SnapshotExportOptions): boolean {
+  return needsLog === true || (withHistory === true && !source.isPartial());
 }
 
 /** How long a snapshot waits for its commit. That may need the acknowledgement of the very replica that asks for it. */

@@ -68,6 +68,7 @@ async function assertRefused(member: ServerProcess, pending: number): Promise<vo
   );
   assert.equal(multi?.lastError?.code, 'DIVERGED');
   assert.match(multi?.lastError?.message ?? '', /another copy of this member/);
+  await assert.rejects(add(member, 'never merged'), { code: 'DIVERGED', message: /accepts no writes/ });
 }
 
 test('a member that was put back from a copy keeps its new writes, and the remedy brings them to the hub', async (t) => {
@@ -107,6 +108,21 @@ test('a member that was put back from a copy keeps its new writes, and the remed
   await shows(hub, 'A,B1,B2,B3,first');
 });
 
+test('a diverged member refuses writes after a restart too, while its hub is away', async (t) => {
+  const { start, copy, hub, member } = await startBoth(t, joining);
+  await copy(member);
+  const original = await start('berlin');
+  await add(original, 'A');
+  await shows(hub, 'A,first');
+  await original.stop();
+  const restored = await start('copy');
+  await assertRefused(restored, 0);
+  const { commitTxId } = await hub.database('shop');
+  await restored.until('shop-hub', ({ appliedTxId }) => appliedTxId >= commitTxId);
+  await Promise.all([restored.stop(), hub.stop()]);
+  await assert.rejects(add(await start('copy'), 'never merged'), { code: 'DIVERGED' });
+});
+
 test('a member that was restored from a backup keeps its new writes, also if rows of the hub have their keys', async (t) => {
   const { fixture, start, hub, member } = await startBoth(t, joining);
   await member.stop();
@@ -127,6 +143,7 @@ test('a member that was restored from a backup keeps its new writes, also if row
   await shows(restored, 'A,B,H1,H2,first');
   const { multi } = await restored.until('shop', (status) => status.multi?.state === 'refused');
   assert.match(multi?.lastError?.hint ?? '', /restored from a backup/);
+  await assert.rejects(add(restored, 'never merged'), { code: 'PERMISSION_DENIED', message: /accepts no writes/ });
   assert.equal(await names(hub), 'A,H1,H2,first,same key');
 });
 

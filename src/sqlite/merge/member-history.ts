@@ -128,7 +128,7 @@ function forkedMemberError({ txId }: Position): QuorateError {
     'DIVERGED',
     `the hub has merged transaction ${txId} of another copy of this member: this one was put back from an older copy, or runs twice`,
     {
-      hint: 'It keeps its writes, but exchanges nothing with the hub. Stop its clients, and save its content: quorate database export DATABASE FILE. Then join again, and copy the writes back: see "Replace a copy of a member" in docs/multi-primary.md.',
+      hint: 'It keeps its writes, but accepts no more and exchanges nothing with the hub. Save its content: quorate database export DATABASE FILE. Then join again, and copy the writes back: see "Replace a copy of a member" in docs/multi-primary.md.',
       details: { otherCopy: true, txId },
     },
   );

@@ -188,6 +188,11 @@ export class DatabaseFollower {
     return this.#hubLink?.status();
   }
 
+  /** @throws QuorateError DIVERGED, PERMISSION_DENIED on a multi-primary member whose writes would never reach its hub */
+  async requireMergeable(): Promise<void> {
+    await this.#hubLink?.requireMergeable();
+  }
+
   /** How a publication or a collection follows its sources; undefined for others. */
   get publication(): PublicationState | undefined {
     const states = this.#publicationLinks.map((link) => link.state);

@@ -944,6 +944,7 @@ function newExporter(database: Database, services: NodeServices, path: () => rea
     source: database.source,
     snapshots: database.snapshots,
     firstNeededTxId: () => database.firstNeededTxId,
+    hasUnmergedLog: () => database.merging.part()?.kind === 'member',
     limits: options.replicationLimits,
     runtime,
     maxReplicas: options.limits.maxReplicas,

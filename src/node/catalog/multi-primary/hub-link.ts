@@ -74,7 +74,7 @@ export interface MemberStatus {
  * Sending each transaction once is not enough: the hub can lose merged transactions in a failover, and a member can be restored from an old
  * copy or run twice. So every push names the transaction that the member believes was merged last, and the hub answers with the real one.
  * If the hub is behind, the member sends again from there. If the hub names a transaction that this member never had, two copies of the
- * member have forked. The link then stops exchanging rows and reports DIVERGED, instead of silently skipping writes (I6).
+ * member have forked. The link then stops exchanging rows and refuses new writes with DIVERGED, instead of silently skipping writes (I6).
  */
 export class HubLink implements AsyncDisposable {
   readonly #options: HubLinkOptions;
@@ -155,6 +155,27 @@ export class HubLink implements AsyncDisposable {
       takenTxId: this.#lastPull?.hub.txId ?? 0,
       mergedTxId: this.#pushCursor.txId,
     };
+  }
+
+  /**
+   * Refuses a write that would never reach the hub, because this member has diverged or was removed.
+   * @throws QuorateError DIVERGED, PERMISSION_DENIED
+   */
+  async requireMergeable(): Promise<void> {
+    const hub = this.#options.hub()?.openDatabase;
+    if (this.#lastPull === undefined && this.#forkError === undefined && hub !== undefined) {
+      // After a restart, a write can come before the first pull has found the fork again.
+      this.#forkError ??= await this.#findForkInReplica(hub);
+    }
+    const { error: pushError } = this.#pushTask;
+    const { error: pullError } = this.#pullTask;
+    const error =
+      this.#forkError ??
+      (pullError?.code === 'DIVERGED' ? pullError : undefined) ??
+      (pushError?.details?.['isRemoved'] === true ? pushError : undefined);
+    if (error !== undefined) {
+      throw new QuorateError(error.code, `this member accepts no writes: ${error.message}`, { hint: error.hint });
+    }
   }
 
   /**
@@ -300,7 +321,7 @@ export class HubLink implements AsyncDisposable {
     const hub = this.#requireHub();
     try {
       // After a fork, wait until the hub's replica has the other copy's transaction too. The pull then fails with the fork point.
-      if (this.#forkError === undefined || (await this.#replicaShowsFork(hub))) {
+      if (this.#forkError === undefined || (await this.#findForkInReplica(hub)) !== undefined) {
         await this.#pull(hub);
       }
     } catch (error) {
@@ -317,11 +338,15 @@ export class HubLink implements AsyncDisposable {
     }
   }
 
-  async #replicaShowsFork(hub: Database): Promise<boolean> {
+  async #findForkInReplica(hub: Database): Promise<QuorateError | undefined> {
     const { merging, databaseId = new Uint8Array() } = this.#options.database;
-    return await merging
-      .requireOwnTransaction(await hub.merging.lastMergedOf(databaseId))
-      .then(() => false, isForkedMemberError);
+    try {
+      await merging.requireOwnTransaction(await hub.merging.lastMergedOf(databaseId));
+      return undefined;
+    } catch (error) {
+      // The next pull reports any other failure.
+      return isForkedMemberError(error) ? error : undefined;
+    }
   }
 
   async #pull(hub: Database): Promise<void> {

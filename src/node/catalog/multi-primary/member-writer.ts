@@ -24,6 +24,8 @@ interface MemberWriterOptions {
   /** The replica of the hub on this node; undefined while it is not open. */
   readonly hub: Database | undefined;
   readonly upstreams: Pick<UpstreamClients, 'writerOfPrimary'>;
+  /** Rejects if the hub would never merge a write. */
+  readonly requireMergeable: () => Promise<void>;
   /** How long a transaction of the hub may take to arrive here, in milliseconds. */
   readonly waitMs: number;
 }
@@ -40,8 +42,9 @@ export class MemberWriter implements Writer {
   }
 
   async transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult> {
-    const { database } = this.#options;
+    const { database, requireMergeable } = this.#options;
     const { key } = options ?? {};
+    await requireMergeable();
     const runOnHub = (reason: QuorateError) =>
       this.#forwardToHub(reason, (writer) => writer.transact(statements, options));
     let hubOutcome: Awaited<ReturnType<typeof runOnHub>>;
@@ -93,7 +96,9 @@ export class MemberWriter implements Writer {
         rollback: () => transaction.rollback(),
       };
     };
-    return new MemberTransaction(await this.#options.database.writer.begin(options), beginOnHub);
+    const { database, requireMergeable } = this.#options;
+    await requireMergeable();
+    return new MemberTransaction(await database.writer.begin(options), beginOnHub);
   }
 
   /** @param reason why the transaction cannot run here */

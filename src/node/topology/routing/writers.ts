@@ -113,10 +113,12 @@ function throttledWriter(writer: Writer, database: string, pacer: WritePacer): W
 
 /** Writes to a primary on this node. A multi-primary member, whose writes a hub merges later, gets a writer that also knows its hub. */
 function localWriter({ databases, upstreams, options }: WritingNode, database: Database): Writer {
-  const { part } = databases.get(database.name).specification;
+  const { specification, following } = databases.get(database.name);
+  const { part } = specification;
+  const requireMergeable = (): Promise<void> => following.requireMergeable();
   const waitMs = options.databaseLimits.queryTimeoutMs;
   return part?.kind === 'member'
-    ? new MemberWriter({ database, hub: databases.find(part.hub)?.openDatabase, upstreams, waitMs })
+    ? new MemberWriter({ database, hub: databases.find(part.hub)?.openDatabase, upstreams, waitMs, requireMergeable })
     : database.writer;
 }
 
