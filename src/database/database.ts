@@ -412,6 +412,11 @@ export class Database implements AsyncDisposable {
     return this.databaseId;
   }
 
+  /** Call this before a user's read. @throws QuorateError UNAVAILABLE while a subscriber or a collection still copies its rows */
+  requireComplete(): void {
+    this.#positions.requireComplete();
+  }
+
   get directory(): string {
     return this.#context.directory;
   }
@@ -471,7 +476,9 @@ export class Database implements AsyncDisposable {
       this.#files.markContentToKeep({ mayExpire: this.differences.isEmpty });
     }
     // Mark the content as partial until the writer has opened the new file, so that nobody mistakes a publication for a whole database.
-    this.#positions.set('partial', 1);
+    // The first content may also lack rows.
+    const mayLackRows = this.#positions.get('applied') === 0 || this.gauges.isIncomplete;
+    this.#positions.set('partial', mayLackRows ? 2 : 1);
     this.#files.switchToContent(content, position.txId);
     this.log.dropThrough(0);
     if (isProvisional) {
@@ -750,6 +757,7 @@ export class Database implements AsyncDisposable {
 
   /** Exports the content at one position to a plain SQLite file. */
   async exportTo(targetPath: string): Promise<Position> {
+    this.requireComplete();
     const txId = await runMaintenanceOn<number>(this, (file) => ({ task: 'export', file, target: targetPath }));
     return this.visiblePosition(txId);
   }

@@ -643,6 +643,7 @@ export class PrimaryPipeline {
     const { positions } = this.#services;
     const { tip } = this.#log;
     try {
+      positions.announceMissingRows(this.#openConnection);
       this.#openConnection.commit();
     } catch (error) {
       try {

@@ -197,7 +197,7 @@ export class ReplicaPipeline {
    * at a marker that a verification waits for.
    */
   #applyFromLog({ isLast }: { readonly isLast: (record: LogRecord) => boolean }): void {
-    const { connection, log, positions, markers, tolerance, traces, onCompacted } = this.#options;
+    const { connection, log, positions, markers, traces, onCompacted } = this.#options;
     const commit = positions.get('commit');
     const stop: { marker?: string | undefined; isAtEnd?: boolean } = {};
     const records = function* () {
@@ -214,7 +214,7 @@ export class ReplicaPipeline {
     };
     assertInvariant(positions.isWriterBusy, 'I2: a replica applies records only under the writer lock');
     try {
-      const last = applyRecords(connection, records(), tolerance.isActive ? tolerance : undefined);
+      const last = this.#apply(records());
       this.#incompleteAtTxId = stop.isAtEnd === true && last?.txId !== commit ? commit : undefined;
       if (last !== undefined) {
         positions.publishApplied(last, connection);
@@ -327,8 +327,14 @@ export class ReplicaPipeline {
     );
   }
 
+  #apply(records: Iterable<LogRecord>): ReturnType<typeof applyRecords> {
+    const { connection, positions, tolerance } = this.#options;
+    const beforeCommit = (): void => positions.announceMissingRows(connection);
+    return applyRecords(connection, records, tolerance.isActive ? tolerance : undefined, beforeCommit);
+  }
+
   #applyNextBatch(): void {
-    const { connection, positions, start, markers, tolerance, runtime, traces } = this.#options;
+    const { connection, positions, start, markers, runtime, traces } = this.#options;
     const { clock } = runtime;
     const commit = positions.get('commit');
     this.#deferredUntilMs = undefined;
@@ -341,7 +347,7 @@ export class ReplicaPipeline {
       const { slice, marker } = this.#cutAtMarker(chunkIndex < 0 ? due : due.slice(0, chunkIndex));
       this.#assertApplicable(slice);
       const sinceMs = clock.monotonicMs();
-      const last = applyRecords(connection, slice, tolerance.isActive ? tolerance : undefined);
+      const last = this.#apply(slice);
       this.#unapplied.remove(slice);
       if (last !== undefined) {
         positions.timings.observeMs('apply', sinceMs, clock.monotonicMs());

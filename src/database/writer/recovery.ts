@@ -94,12 +94,14 @@ export function applyRecords(
   connection: ReplicaConnection,
   records: Iterable<LogRecord>,
   tolerance?: MismatchTolerance,
+  beforeCommit?: () => void,
 ): LogPosition | undefined {
   const applier = new RecordApplier(connection, tolerance);
   try {
     for (const record of records) {
       applier.add(record);
     }
+    beforeCommit?.();
     return applier.commit();
   } catch (error) {
     applier.rollback();

@@ -2,6 +2,7 @@
  * The state that a writer publishes to other threads through shared memory: log positions, the starts of terms, flags and metrics. Reading
  * it needs no message, so it also works while the writer is busy with a long statement.
  */
+import { QuorateError } from '../../errors/interface.ts';
 import {
   locate,
   maxTermStarts,
@@ -351,6 +352,13 @@ export class SharedPositions {
     this.set('applied', txId);
   }
 
+  /** Call this before a commit, because readers see its rows before `publishApplied` says that others are missing. */
+  announceMissingRows({ isIncomplete }: VisibleContent): void {
+    if (isIncomplete === true) {
+      this.set('partial', 2);
+    }
+  }
+
   /** Like `publishApplied`, for newly opened content. It may have another history, so the starts of terms are always rewritten. */
   publishOpened(txId: number, content: VisibleContent): void {
     this.set('fileBytes', 0);
@@ -363,6 +371,16 @@ export class SharedPositions {
   requireCurrent(): void {
     if (this.get('outdated') === 1) {
       throw outdatedCopyError();
+    }
+    this.requireComplete();
+  }
+
+  /** Refuses to read a subscriber or a collection that lacks rows. @throws QuorateError UNAVAILABLE */
+  requireComplete(): void {
+    if (this.get('partial') === 2) {
+      throw new QuorateError('UNAVAILABLE', 'this database is still copying its rows, so results would be incomplete', {
+        hint: 'Try again when the copy is complete. See its progress with: quorate status DATABASE',
+      });
     }
   }
 

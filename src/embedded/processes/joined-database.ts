@@ -125,7 +125,7 @@ export class JoinedDatabase {
     };
   }
 
-  #note({ content, applied, outdated = 0, turns: seqlockVersion, termStarts }: PositionsNews): void {
+  #note({ content, applied, outdated = 0, partial = 0, turns: seqlockVersion, termStarts }: PositionsNews): void {
     this.#positions.mirrorSeqlockVersion(seqlockVersion);
     this.#positions.set('content', content);
     this.#positions.set('outdated', outdated);
@@ -134,5 +134,6 @@ export class JoinedDatabase {
     } else {
       this.#positions.publishOpened(applied, { termStarts: () => termStarts });
     }
+    this.#positions.set('partial', partial);
   }
 }

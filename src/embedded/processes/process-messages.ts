@@ -31,6 +31,8 @@ export interface PositionsNews {
   readonly turns: number;
   /** See the slot of `SharedPositions`. Earlier versions do not send it. */
   readonly outdated?: number;
+  /** Likewise. */
+  readonly partial?: number;
   /** Undefined if they are the same as before. */
   readonly termStarts: readonly TermStart[] | undefined;
 }

@@ -257,6 +257,7 @@ class ServedDatabase implements WriterPort {
         content,
         applied,
         outdated,
+        partial: positions.get('partial'),
         turns: seqlockVersion,
         termStarts: hasNewTerms ? termStarts : undefined,
       });

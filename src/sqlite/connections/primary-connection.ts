@@ -28,6 +28,7 @@ import { initializeOrClose } from '../files/database-file.ts';
 import type { PrimaryOptions } from '../files/primary-options.ts';
 import { openForWriting, WritingConnection } from '../files/writing-connection.ts';
 import { ClientRules } from '../merge/client-rules.ts';
+import { isCollectionCopying } from '../merge/hub-change-applier.ts';
 import { readMultiPart } from '../merge/part.ts';
 import { PrivateSchema } from '../merge/private-schema.ts';
 import { encodeKeyedTransaction, IdempotencyKeys, type KeyedTransaction } from '../operations/idempotency-keys.ts';
@@ -164,6 +165,14 @@ export class PrimaryConnection extends WritingConnection {
   /** Hash of the current logical schema; see `docs/internals/operations-format.md`. */
   get schemaHash(): bigint {
     return this.#catalogue.current.rows.hash;
+  }
+
+  /** Whether this is a collection that lacks rows, because it is still copying them from a source. */
+  get isIncomplete(): boolean {
+    const isCollection = this.multiPrimaryRole?.kind === 'collection';
+    return (
+      isCollection && withErrorsOf(this.#db, () => isCollectionCopying({ db: this.#db, catalogue: this.#catalogue }))
+    );
   }
 
   /** Whether the database has no content of clients. */

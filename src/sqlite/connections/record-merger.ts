@@ -249,6 +249,7 @@ export class RecordMerger {
     if (member === undefined) {
       throw new QuorateError('PERMISSION_DENIED', 'the hub has removed this member, and refuses its changes', {
         hint: 'To keep its content as an ordinary database: quorate multi leave DATABASE. If it was restored from a backup, see "Replace a copy of a member" in docs/multi-primary.md.',
+        details: { isRemoved: true },
       });
     }
     const [name, lastTxId, lastTerm, fingerprint] = member;

@@ -188,7 +188,7 @@ export class HubChangeApplier implements Disposable {
       merged: next.comparison === undefined ? next.reached : unknownPosition,
       own: mayAdvanceLocalPosition ? this.#logRetentionPosition(merged, termStarts, snapshot) : (before?.own ?? merged),
     };
-    const progress = snapshot.published && this.#storeProgress(before, next, snapshot);
+    const progress = snapshot.published && this.#storeProgress(hub, before, next, snapshot);
     if (!this.#canSkipStoringPosition(before, next, snapshot)) {
       this.#storePosition(hub, before, after);
     }
@@ -203,13 +203,18 @@ export class HubChangeApplier implements Disposable {
 
   /** Stores in a publication how far its comparison has got. Returns undefined if the comparison has ended, or cannot be resumed. */
   #storeProgress(
+    hub: HubReplica,
     before: MergePosition | undefined,
     next: ApplyContinuation,
     snapshot: HubSnapshot,
   ): CopyProgress | undefined {
     const mayChange = next.comparison !== undefined || before?.merged.txId === unknownPosition.txId;
     const { source = '' } = snapshot.published ?? {};
-    return mayChange && storeCopyProgress(this.#connection, source, next) ? copyProgress(snapshot, next) : undefined;
+    if (!mayChange) {
+      return undefined;
+    }
+    const hasAllRows = hub.publication === undefined && hadAllRows(this.#connection, source, before);
+    return storeCopyProgress(this.#connection, source, next, { hasAllRows }) ? copyProgress(snapshot, next) : undefined;
   }
 
   #roundStartOf(
@@ -630,10 +635,13 @@ function storeCopyProgress(
   { db, run }: Pick<MergeConnection, 'db' | 'run'>,
   source: string,
   { reached, comparison, compared }: ApplyContinuation,
+  { hasAllRows }: { readonly hasAllRows: boolean },
 ): boolean {
   const isStored = comparison !== undefined && !comparison.tables.includes(publicationTable);
   const after = comparison?.after && encodeValues(comparison.after).toString('hex');
-  const progress = isStored ? JSON.stringify({ reached, compared, tables: comparison.tables, after }) : null;
+  const progress = isStored
+    ? JSON.stringify({ reached, compared, tables: comparison.tables, after, hasAllRows })
+    : null;
   // `publicationTable` holds the definition, with a row for each table. The progress is stored in the first row of the source.
   const first = `"table" = (SELECT min("table") FROM ${publicationTable} WHERE source = ?2)`;
   const condition = `source = ?2 AND ${first} AND progress IS NOT ?1`;
@@ -643,11 +651,23 @@ function storeCopyProgress(
   return isStored;
 }
 
+const isCopyingSql = `SELECT 1 FROM main.${publicationTable} WHERE progress IS NOT NULL AND progress ->> 'hasAllRows' IS NOT 1`;
+
 /** Prepares a query that returns a row while a publication is still copying its rows. Undefined in other databases. */
 export function prepareIsCopyingQuery(db: DatabaseSync): StatementSync | undefined {
-  return publicationSource(db) === undefined
-    ? undefined
-    : db.prepare(`SELECT 1 FROM main.${publicationTable} WHERE progress IS NOT NULL`);
+  return publicationSource(db) === undefined ? undefined : db.prepare(isCopyingSql);
+}
+
+/** Whether a collection is still copying the rows of a source. */
+export function isCollectionCopying({ db, catalogue }: Pick<MergeConnection, 'db' | 'catalogue'>): boolean {
+  return catalogue.current.tables.has(publicationTable) && db.prepare(isCopyingSql).get() !== undefined;
+}
+
+/** Whether the running comparison began with a complete copy, as that of `quorate verify` does. Reads continue during such a one. */
+function hadAllRows({ db }: Pick<MergeConnection, 'db'>, source: string, before: MergePosition | undefined): boolean {
+  const sql = `SELECT 1 FROM main.${publicationTable} WHERE source = ? AND progress ->> 'hasAllRows'`;
+  const isCopied = before !== undefined && before.merged.txId > 0 && before.merged.txId !== unknownPosition.txId;
+  return isCopied || db.prepare(sql).get(source) !== undefined;
 }
 
 /** Where an interrupted copy continues; undefined if it must start again. */

@@ -132,8 +132,8 @@ export class PublicationLink implements AsyncDisposable {
         },
       );
     }
-    if (nameInCollection !== undefined && source.databaseId === undefined) {
-      // The replica of this source has no content yet.
+    if (nameInCollection !== undefined && (source.databaseId === undefined || source.gauges.isIncomplete)) {
+      // The replica of this source has no content yet, or only a part of it.
       return;
     }
     // `hub` is the position of the source up to which this database has its rows afterwards.

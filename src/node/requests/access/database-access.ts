@@ -284,11 +284,15 @@ export class DatabaseAccess {
     };
     try {
       const { results, appliedTxId, appliedTerm } = await managed.use(() =>
-        readAtConsistency(node, this.name, consistency, () => {
+        readAtConsistency(node, this.name, consistency, async () => {
           // `require` throws if the database was closed meanwhile: a reader must not open its file again.
           const writer = node.databases.require(this.name);
           const options = { ...limits, timeoutMs, bigint, signal, writer, onQueued };
-          return writer.gate.pass(() => node.readers.query(writer.filePath, statements, options));
+          writer.requireComplete();
+          const answer = await writer.gate.pass(() => node.readers.query(writer.filePath, statements, options));
+          // The first rows of a new subscriber may have arrived while the read was waiting.
+          writer.requireComplete();
+          return answer;
         }),
       );
       node.activity.counts.reads += 1;
@@ -472,7 +476,9 @@ export class DatabaseAccess {
     const limits = this.#readLimits;
     tracked.snapshot = await this.#routeRead<ReadSnapshot>({
       local: async () => {
-        const { gate, filePath } = await this.#localCopy.wake();
+        const database = await this.#localCopy.wake();
+        const { gate, filePath } = database;
+        database.requireComplete();
         return await gate.passSnapshot(() => node.readers.pin(filePath, { ...limits, idleTimeoutMs }));
       },
       remote: ({ database }) => database.pin({ user: this.identity.user, maxResultBytes: limits.maxBytes }),
