@@ -138,7 +138,7 @@ export class BackupChain implements BackupContent {
     const logs = this.#readableLogs;
     const generation = this.#generation + 1;
     const snapshots = [...this.snapshots, ...(snapshot === undefined ? [] : [snapshot])];
-    const content = retained({ logs: await mergeLogs(this.#folder, logs, generation), snapshots }, sinceMs);
+    const content = retained({ logs: await mergeLogs(this.#folder, logs, generation), snapshots }, sinceMs, nowMs);
     const { databaseId } = this.#folder;
     const origin = renewal.origin ?? this.#manifest?.origin;
     const manifest = {

@@ -53,8 +53,14 @@ export function restorableRange({ logs, snapshots }: BackupContent): RestorableR
  * Leaves out what no moment since `sinceMs` needs: everything before the last snapshot of that time. Dropped transactions also
  * stay until they are older.
  */
-export function retained({ logs, snapshots }: BackupContent, sinceMs: number): BackupContent {
-  const base = snapshots.findLast((snapshot) => isKnownBy(snapshot.atMs, sinceMs) && isCurrent(snapshot, logs));
+export function retained({ logs, snapshots }: BackupContent, sinceMs: number, nowMs = sinceMs): BackupContent {
+  // A snapshot that looks old but has a recent transaction was made while a clock was behind.
+  const isRecent = (timeMs: number): boolean => timeMs > sinceMs && timeMs <= nowMs;
+  const recent = logs.flatMap(({ runs }) => runs).find(({ firstMs, lastMs }) => isRecent(firstMs) || isRecent(lastMs));
+  const recentTxId =
+    recent === undefined ? Infinity : isRecent(recent.firstMs) ? recent.after.txId + 1 : recent.end.txId;
+  const isOld = ({ atMs, position }: StoredSnapshot): boolean => isKnownBy(atMs, sinceMs) && position.txId < recentTxId;
+  const base = snapshots.findLast((snapshot) => isOld(snapshot) && isCurrent(snapshot, logs));
   if (base === undefined) {
     return { logs, snapshots };
   }

@@ -62,8 +62,8 @@ export class BackupUpkeep implements AsyncDisposable {
   readonly #clock: RetentionClock;
   readonly #running = new Map<string, Promise<void>>();
   #finished: FinishedSnapshot | undefined;
-  /** When objects may be deleted again, by the retention clock; Infinity if the store does not allow it. */
-  #nextDeletionMs = 0;
+  /** When objects may be deleted again, by the monotonic clock; Infinity if the store does not allow it. */
+  #nextDeletionMs = Number.NEGATIVE_INFINITY;
   /** End of the rest after the last snapshot, by the monotonic clock. */
   #restsUntilMs = 0;
 
@@ -74,6 +74,7 @@ export class BackupUpkeep implements AsyncDisposable {
 
   /** Starts what is due. */
   check(log: UploadedLog): void {
+    this.#clock.observe();
     if (this.#isAhead(log) && this.#finished?.truncationCount !== this.#options.source.truncationCount()) {
       // The log may have lost its transactions, and would never reach it.
       this.#finished = undefined;
@@ -83,7 +84,7 @@ export class BackupUpkeep implements AsyncDisposable {
     }
     if (log.chain.isLong || (this.#finished !== undefined && !this.#isAhead(log))) {
       this.#start('manifest', () => this.#renew(log));
-      if (log.chain.manifest !== undefined && this.#clock.nowMs() >= this.#nextDeletionMs) {
+      if (log.chain.manifest !== undefined && this.#options.runtime.clock.monotonicMs() >= this.#nextDeletionMs) {
         this.#start('deletion', () => this.#deleteUnused(log));
       }
     }
@@ -171,17 +172,17 @@ export class BackupUpkeep implements AsyncDisposable {
   }
 
   async #renew(log: UploadedLog, reservedBytes = maxMergedBytes): Promise<void> {
-    const { settings, onReplaced, store, schedule } = this.#options;
+    const { settings, onReplaced, store, schedule, runtime } = this.#options;
     using _share = await limitsOf(store).log.acquire(reservedBytes, schedule.signal);
     const { chain } = log;
     const finished = this.#isAhead(log) ? undefined : this.#finished;
     const isUsable = finished !== undefined && (await this.#isUsable(finished, chain));
-    const nowMs = this.#clock.nowMs();
+    const nowMs = runtime.clock.nowMs();
     const { retentionMs, snapshotIntervalMs } = settings;
     const snapshot = isUsable ? { ...finished.snapshot, seq: log.seq } : undefined;
     const serverId = this.#options.serverId?.();
     const isLogAudited = this.#options.isLogAudited?.();
-    const sinceMs = nowMs - retentionMs;
+    const sinceMs = this.#clock.cutoffMs(retentionMs, store.clockMs);
     const keepsFences = this.#options.acks !== undefined;
     const origin = this.#options.origin?.();
     const renewal = { nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, origin, isLogAudited, keepsFences };
@@ -203,10 +204,11 @@ export class BackupUpkeep implements AsyncDisposable {
 
   async #deleteUnused({ folder }: UploadedLog): Promise<void> {
     const { runtime, database, store, schedule } = this.#options;
-    const nowMs = this.#clock.nowMs();
-    this.#nextDeletionMs = nowMs + deletionIntervalMs;
+    this.#nextDeletionMs = runtime.clock.monotonicMs() + deletionIntervalMs;
     try {
-      const manifest = await newestManifestUntil(folder, Math.min(nowMs, store.clockMs ?? nowMs) - unusedAgeMs);
+      // No restorable state depends on these objects, so the clock of this machine suffices to confirm their age.
+      const untilMs = this.#clock.cutoffMs(unusedAgeMs, store.clockMs ?? runtime.clock.nowMs());
+      const manifest = await newestManifestUntil(folder, untilMs);
       if (manifest !== undefined) {
         await deleteUnused(folder, manifest);
       }

@@ -617,7 +617,7 @@ test('what is older than the retention time is deleted, and every later moment c
   assert.ok(snapshots.size < 10, `${snapshots.size} snapshots`);
 });
 
-test('a clock that jumps ahead makes nothing too old for a day, so that it can be corrected', async () => {
+test('a clock that is far ahead makes nothing too old, however long that lasts', async () => {
   const world = new BackupWorld();
   const node = new BackupNode(world, { snapshotIntervalMs: hourMs, retentionMs: 72 * hourMs });
   const uploader = node.start();
@@ -630,9 +630,8 @@ test('a clock that jumps ahead makes nothing too old for a day, so that it can b
   };
   const first = await firstAfter(10);
   world.clockErrorMs = 1000 * hourMs;
-  assert.equal(await firstAfter(20), first);
-  assert.ok((await firstAfter(10)) > first, 'a correct clock is believed in the end');
-  assert.equal(node.warnings.length, 1);
+  assert.equal(await firstAfter(60), first);
+  assert.ok((await firstAfter(10)) > first, 'the first hours expire after the retention');
   await assertComplete(node, world);
 });
 

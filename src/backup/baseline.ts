@@ -14,6 +14,7 @@ import { newestUsable } from './backup-content.ts';
 import { folderFor, newestManifest } from './backup-folder.ts';
 import { contains, continuationOf } from './committed-log.ts';
 import { baselineSuffix, isBaseline, type Manifest, type StoredSnapshot } from './objects.ts';
+import { RetentionClock } from './retention-clock.ts';
 import { newSnapshotId, uploadSnapshot } from './snapshot-upload.ts';
 import { limitsOf } from './store-limits.ts';
 import type { BackupAccess } from './types.ts';
@@ -95,7 +96,7 @@ async function publish(
   unlisted: UnlistedSnapshot,
   previous: StoredSnapshot | undefined,
 ): Promise<boolean> {
-  const { source, store, settings, runtime, retentionClock = runtime.clock, signal } = options;
+  const { source, store, settings, runtime, retentionClock = new RetentionClock(runtime), signal } = options;
   for (let attempt = 1; attempt <= maxAttempts; attempt += 1) {
     const chain = await awaitUpload(options, unlisted.position.txId);
     const snapshot = { ...unlisted, seq: chain.lastSeq };
@@ -107,11 +108,12 @@ async function publish(
       return false;
     }
     using _share = await limitsOf(store).log.acquire(maxMergedBytes, signal);
-    const nowMs = retentionClock.nowMs();
+    const nowMs = runtime.clock.nowMs();
     const { retentionMs, snapshotIntervalMs } = settings;
+    const sinceMs = retentionClock.cutoffMs(retentionMs, store.clockMs);
     const serverId = options.serverId?.();
     const origin = options.origin?.();
-    if (await chain.renew({ nowMs, sinceMs: nowMs - retentionMs, snapshotIntervalMs, snapshot, serverId, origin })) {
+    if (await chain.renew({ nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, origin })) {
       return true;
     }
   }

@@ -1,41 +1,99 @@
-import type { Runtime } from '../runtime/interface.ts';
-
-/** A jump of the clock that is larger than this is not followed at once, in milliseconds. */
-const maxJumpMs = 60 * 60 * 1000;
-
-/** How long it is not followed, in milliseconds. */
-const patienceMs = 24 * 60 * 60 * 1000;
-
 /**
- * The time from which the age of backups is counted. If the clock of the machine jumps ahead, for example because of a wrong time
- * server, nothing becomes old at once: there is a day to correct it.
+ * Decides what is old enough to expire, whatever the clock of the machine shows. That clock can be wrong in both directions, for any time,
+ * and from the start of the process. So age is counted in *observed time*: that of the monotonic clock while the node runs, and short
+ * pauses between its runs.
  */
+import * as v from 'valibot';
+import { OptionalFile, type Runtime } from '../runtime/interface.ts';
+
+/** A larger difference between the two clocks counts as a jump, in milliseconds. */
+const maxDriftMs = 60_000;
+
+/** The longest pause between two runs that counts, as a part of the retention. A longer one looks like a clock that is ahead. */
+const maxPauseShare = 1 / 20;
+
+/** Time between two writes of the file, in milliseconds. What a crash loses of the observed time counts as a pause. */
+const saveIntervalMs = 60 * 60_000;
+
+/** Number of jumps that are remembered. Nothing expires that may be older than the first of them. */
+const maxReadings = 1_000;
+
+/** What the clock of the machine showed after some observed time. Both are milliseconds. */
+const readingSchema = v.object({ observedMs: v.number(), wallMs: v.number() });
+
+type Reading = v.InferOutput<typeof readingSchema>;
+
+const historySchema = v.object({ jumps: v.array(readingSchema), last: readingSchema });
+
+/** Where the observations outlast the process. */
+interface ClockStorage {
+  readonly path: string;
+  readonly retentionMs: number;
+}
+
+/** See the top of this file. */
 export class RetentionClock {
-  readonly #runtime: Pick<Runtime, 'clock' | 'logger'>;
-  /** Difference between the wall clock and the monotonic clock. */
-  #offsetMs: number;
-  /** When a jump was noticed, by the monotonic clock. */
-  #jumpedAtMs: number | undefined;
+  readonly #runtime: Runtime;
+  readonly #file: OptionalFile<v.InferOutput<typeof historySchema>> | undefined;
+  /** The first reading, and the first one after each jump. */
+  #jumps: readonly Reading[];
+  /** The observed time minus the monotonic clock. */
+  readonly #offsetMs: number;
+  #savedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(runtime: Pick<Runtime, 'clock' | 'logger'>) {
+  /** @param storage without it, only this process counts */
+  constructor(runtime: Runtime, storage?: ClockStorage) {
     const { clock } = runtime;
+    const parse = (value: unknown): v.InferOutput<typeof historySchema> => v.parse(historySchema, value);
     this.#runtime = runtime;
-    this.#offsetMs = clock.nowMs() - clock.monotonicMs();
+    this.#file = storage && new OptionalFile({ runtime, path: storage.path, subject: 'the age of backups', parse });
+    const { jumps = [], last = { observedMs: 0, wallMs: clock.nowMs() } } = this.#file?.read() ?? {};
+    const pauseMs = clock.nowMs() - last.wallMs;
+    const isShort = pauseMs > 0 && pauseMs <= (storage?.retentionMs ?? 0) * maxPauseShare;
+    this.#offsetMs = last.observedMs + (isShort ? pauseMs : 0) - clock.monotonicMs();
+    this.#jumps = jumps;
+    this.#read();
   }
 
-  /** Milliseconds since 1970. */
-  nowMs(): number {
-    const { clock, logger } = this.#runtime;
-    const monotonicMs = clock.monotonicMs();
-    const offsetMs = clock.nowMs() - monotonicMs;
-    if (offsetMs - this.#offsetMs <= maxJumpMs || monotonicMs - (this.#jumpedAtMs ?? monotonicMs) >= patienceMs) {
-      this.#offsetMs = offsetMs;
-      this.#jumpedAtMs = undefined;
-    } else if (this.#jumpedAtMs === undefined) {
-      this.#jumpedAtMs = monotonicMs;
-      const hours = Math.round((offsetMs - this.#offsetMs) / 3_600_000);
-      logger.warn({ hours }, 'the clock has jumped ahead: if it is wrong, correct it within a day to keep old backups');
+  /** Call this after each upload, so that no time in a backup comes from a jump that went unnoticed. */
+  observe(): void {
+    const last = this.#read();
+    if (last.observedMs - this.#savedAtMs >= saveIntervalMs) {
+      this.#savedAtMs = last.observedMs;
+      this.#file?.write({ jumps: [...this.#jumps], last });
     }
-    return monotonicMs + this.#offsetMs;
   }
+
+  #read(): Reading {
+    const { clock } = this.#runtime;
+    const now = { observedMs: clock.monotonicMs() + this.#offsetMs, wallMs: clock.nowMs() };
+    const latest = this.#jumps.at(-1);
+    if (latest === undefined || Math.abs(now.wallMs - wallMsAt(latest, now.observedMs)) > maxDriftMs) {
+      this.#jumps = [...this.#jumps, now].slice(-maxReadings);
+      this.#savedAtMs = Number.NEGATIVE_INFINITY;
+    }
+    return now;
+  }
+
+  /**
+   * The earliest time that this machine's clock has shown during the last `ageMs`, in milliseconds since 1970. Whatever has an earlier time
+   * is older than that. It is 0 while less time than `ageMs` was observed, unless another clock confirms the age.
+   * @param otherClockMs the time of an independent clock, such as that of the store
+   */
+  cutoffMs(ageMs: number, otherClockMs: number | undefined): number {
+    const now = this.#read();
+    const fromMs = now.observedMs - ageMs;
+    const index = this.#jumps.findLastIndex(({ observedMs }) => observedMs <= fromMs);
+    const [first, ...later] = this.#jumps.slice(Math.max(index, 0));
+    if (first === undefined || (index < 0 && otherClockMs === undefined)) {
+      return 0;
+    }
+    const clockMs = Math.min(now.wallMs, otherClockMs ?? now.wallMs);
+    return Math.min(clockMs - ageMs, wallMsAt(first, fromMs), ...later.map(({ wallMs }) => wallMs));
+  }
+}
+
+/** What the clock shows at another observed time, if it does not jump. */
+function wallMsAt(reading: Reading, observedMs: number): number {
+  return reading.wallMs + observedMs - reading.observedMs;
 }

@@ -66,3 +66,15 @@ test('a snapshot that was made with the clock at 1970 does not make earlier ones
   const made = [at(0), 5_000].flatMap((atMs) => snapshots.map((snapshot) => ({ ...snapshot, atMs })));
   assert.deepEqual(retained({ logs, snapshots: made }, at(1)).snapshots, made);
 });
+
+test('a snapshot that was made while the clock was behind does not make recent transactions count as expired', async () => {
+  const { logs, snapshots } = (await backupOf([at(20)], 1)).content;
+  const [first] = snapshots;
+  const { end } = logs.at(-1)?.runs.at(-1) ?? {};
+  assert.ok(first !== undefined && end !== undefined);
+  const made = [
+    { ...first, atMs: at(0) },
+    { ...first, position: end, atMs: at(1) },
+  ];
+  assert.deepEqual(retained({ logs, snapshots: made }, at(10), at(30)).snapshots, made);
+});

@@ -105,7 +105,7 @@ export interface BackupUploaderOptions {
   /** Default: on other threads. A simulation replaces it. */
   readonly sealer?: Sealer | undefined;
   readonly settings: BackupSettings;
-  /** Shared by all databases of a node, because it notices jumps of the clock. Default: one of its own. */
+  /** Shared by all databases of a node, because it counts for how long that has run. Default: one of its own. */
   readonly retentionClock?: RetentionClock | undefined;
   readonly runtime: Runtime;
   /** Set for the backup that writes wait for, and that every new primary continues. Its history is never replaced. */

@@ -56,6 +56,7 @@ export interface NodeIdentity {
  *     audit/            the audit log of administrative actions
  *     events.json       what happened, for people who ask later
  *     audit.reserve     disk space reserved for the audit log
+ *     backup-clock.json for how long the node has seen its backups age
  *     backup-tests      time of the last scheduled test of all backups
  *     backup-owner.json tells this folder from its copies, and names the locations of its backups
  *     deletions.json    deletions of databases that their backups have yet to record, and the locations that have such records
@@ -182,6 +183,10 @@ export class NodeDirectory implements Disposable {
 
   get backupOwnerPath(): string {
     return path.join(this.#root, 'backup-owner.json');
+  }
+
+  get backupClockPath(): string {
+    return path.join(this.#root, 'backup-clock.json');
   }
 
   get backupTestsPath(): string {

@@ -21,6 +21,9 @@ const roundDelayMs = { first: 60_000, later: 3_600_000 } as const;
 /** How long the deletion of a database waits for its records, in milliseconds. */
 const recordTimeoutMs = 3_000;
 
+/** Differences between clocks are rounded down to this many milliseconds, so that a repeated record has the same key. */
+const clockStepMs = 3_600_000;
+
 /** Maximum length of each list in `stateSchema`. The backups of the oldest entries beyond it are kept. */
 const maxRemembered = 10_000;
 
@@ -74,16 +77,22 @@ export class BackupExpiry implements Disposable {
 
   /** Call this when the node knows its databases. */
   start(): void {
+    const { defaultTargets, retentionClock } = this.#options.backups;
+    if (defaultTargets.length > 0) {
+      // A short run may upload nothing, and still lets the backups age.
+      retentionClock.observe();
+    }
     this.#isStarted = true;
     this.#scheduleRound(roundDelayMs.first);
   }
 
   /** Runs a user's deletion of a database, and records it if it succeeds. Deleting a replica leaves the backup of its original alone. */
   async recordDeletion<Result>(database: string, run: () => Promise<Result>): Promise<Result> {
-    const { runtime, retentionMs } = this.#options.backups;
+    const { runtime, retentionMs, retentionClock } = this.#options.backups;
     const { databaseId, targets, readEnd } = await this.#backupOf(database);
     const result = await run();
     if (databaseId !== '' && targets.length > 0) {
+      retentionClock.observe();
       const deletedAtMs = Math.ceil(runtime.clock.nowMs());
       const expiresAtMs = Math.ceil(deletedAtMs + retentionMs);
       const deletion = { database, databaseId, deletedAtMs, expiresAtMs, end: readEnd?.() };
@@ -139,7 +148,7 @@ export class BackupExpiry implements Disposable {
     const { targetStores, seal } = this.#options.backups;
     if (!(await this.#isForeign(record.target))) {
       const store = await targetStores.open(record.target);
-      await new DeletionRecords(store, seal, this.#schedule.signal).add(record.deletion);
+      await new DeletionRecords(store, seal, this.#schedule.signal).add(byClockOfStore(record.deletion, store.clockMs));
     }
     const { unsent, targets } = this.#state;
     this.#save({ unsent: unsent.filter((one) => one !== record), targets: [...new Set([...targets, record.target])] });
@@ -176,6 +185,7 @@ export class BackupExpiry implements Disposable {
   /** @throws the first error of a record, after trying the others */
   async #visit(target: string): Promise<void> {
     const { targetStores, seal, retentionClock, retentionMs } = this.#options.backups;
+    retentionClock.observe();
     for (const record of this.#state.unsent.filter((one) => one.target === target)) {
       await this.#send(record);
     }
@@ -189,10 +199,11 @@ export class BackupExpiry implements Disposable {
     if (deletions.length === 0 || (await this.#isForeign(target))) {
       return;
     }
-    const nowMs = Math.min(retentionClock.nowMs(), store.clockMs ?? Infinity);
     let failure: unknown;
     for (const deletion of deletions) {
-      const isDue = nowMs >= Math.max(deletion.expiresAtMs, deletion.deletedAtMs + retentionMs);
+      const { deletedAtMs, expiresAtMs } = deletion;
+      const isDue =
+        deletedAtMs <= retentionClock.cutoffMs(Math.max(expiresAtMs - deletedAtMs, retentionMs), store.clockMs);
       if (!this.#schedule.hasEnded && (isDue || this.knownUseOf({ ...deletion, isDeleted: true }) === 'used')) {
         await this.#settle(records, deletion, { isDue }).catch((error: unknown) => {
           failure ??= error;
@@ -228,6 +239,12 @@ export class BackupExpiry implements Disposable {
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
   }
+}
+
+/** Postpones the expiry if the clock of this node is far behind that of the store, by which other nodes judge the record. */
+function byClockOfStore(deletion: Deletion, storeClockMs = 0): Deletion {
+  const behindMs = Math.floor((storeClockMs - deletion.deletedAtMs) / clockStepMs) * clockStepMs;
+  return behindMs > 0 ? { ...deletion, expiresAtMs: deletion.expiresAtMs + behindMs } : deletion;
 }
 
 /** Other servers may have a database with the same id. A backup to which this copy does not upload may be theirs. */

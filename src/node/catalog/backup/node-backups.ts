@@ -50,16 +50,24 @@ export class NodeBackups implements AsyncDisposable {
   readonly #settings: BackupSettings;
   readonly retentionClock: RetentionClock;
 
-  /** @param usersDatabase the database with the users of the node @throws QuorateError INVALID_ARGUMENT for an invalid key; IO_ERROR */
+  /**
+   * @param usersDatabase the database with the users of the node
+   * @param clockPath the file of its `RetentionClock`
+   * @throws QuorateError INVALID_ARGUMENT for an invalid key; IO_ERROR
+   */
   constructor(
     runtime: Runtime,
     { allowPlainText = false, ...options }: Partial<BackupOptions> & { readonly allowPlainText?: boolean } = {},
     usersDatabase: () => Pick<Database, 'databaseId'> | undefined = () => undefined,
+    clockPath?: string,
   ) {
     const { backupTo, backupKeyFile, seedFrom, ...settings } = { ...limitValues(backupOptions, {}), ...options };
     this.runtime = runtime;
     this.#usersDatabase = usersDatabase;
-    this.retentionClock = new RetentionClock(runtime);
+    this.retentionClock = new RetentionClock(
+      runtime,
+      clockPath === undefined ? undefined : { path: clockPath, retentionMs: settings.backupRetentionMs },
+    );
     this.targetStores = new BackupTargets(runtime, (target) => target === this.bucketTarget, { allowPlainText });
     this.defaultTargets = backupTo === undefined ? [] : parseTargetList(backupTo);
     this.seal = { key: backupKeyFile === undefined ? undefined : readKeyFile(backupKeyFile) };

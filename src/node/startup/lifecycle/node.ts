@@ -234,7 +234,12 @@ export class Node implements AsyncDisposable {
     opening.use(await onLocked?.());
     let node: Node | undefined;
     const backupOptions = { ...options.backup, allowPlainText: options.tls.allowPlainText };
-    const backups = new NodeBackups(runtime, backupOptions, () => node?.databases.find(systemDatabaseName));
+    const backups = new NodeBackups(
+      runtime,
+      backupOptions,
+      () => node?.databases.find(systemDatabaseName),
+      directory.backupClockPath,
+    );
     const readServerId = async () => {
       await node?.databases.find(systemDatabaseName)?.openIfPending();
       return backups.serverId;
