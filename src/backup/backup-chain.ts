@@ -133,7 +133,7 @@ export class BackupChain implements BackupContent {
    * @returns whether it was written; otherwise another node has written one, and the chain must be loaded again
    */
   async renew(renewal: Renewal): Promise<boolean> {
-    const { nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, isLogAudited = true } = renewal;
+    const { nowMs, sinceMs, snapshotIntervalMs, snapshot, isLogAudited = true } = renewal;
     const { lastSeq: throughSeq } = this;
     const logs = this.#readableLogs;
     const generation = this.#generation + 1;
@@ -149,7 +149,7 @@ export class BackupChain implements BackupContent {
       madeMs: Math.max(nowMs, this.#folder.storeClockMs ?? nowMs),
       logs: content.logs,
       snapshots: withoutInterim(content, snapshotIntervalMs),
-      serverId: serverId ?? this.#manifest?.serverId,
+      ...this.#ownerAfter(renewal),
       ...(origin !== undefined && { origin }),
       hasBaseline:
         (generation === 1 && isLogAudited) || this.#manifest?.hasBaseline === true || snapshots.some(isBaseline),
@@ -162,6 +162,15 @@ export class BackupChain implements BackupContent {
     this.#generation = generation;
     this.#recent = this.#recent.filter(({ firstSeq }) => firstSeq > throughSeq);
     return true;
+  }
+
+  /** A replica that shares the location of its primary leaves the backup to the primary's server. */
+  #ownerAfter({ serverId, isReplica = false }: Renewal): Pick<Manifest, 'serverId' | 'isOfReplica'> {
+    const previous = this.#manifest;
+    if (isReplica && previous !== undefined && previous.isOfReplica !== true) {
+      return { serverId: previous.serverId };
+    }
+    return { serverId: serverId ?? previous?.serverId, ...(isReplica && { isOfReplica: true }) };
   }
 
   /** Numbers of the latest uploads in which a term begins. */
@@ -182,6 +191,7 @@ interface Renewal {
   readonly serverId?: string | undefined;
   readonly origin?: Manifest['origin'];
   readonly isLogAudited?: boolean | undefined;
+  readonly isReplica?: boolean | undefined;
   /** Whether the backup begins to keep fences, see `Manifest`. Default: only if it does already. */
   readonly keepsFences?: boolean | undefined;
 }

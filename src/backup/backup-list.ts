@@ -17,6 +17,8 @@ export interface StoredBackup {
   readonly serverId: string | undefined;
   /** The highest term of its transactions. */
   readonly latestTerm: number;
+  /** See `Manifest`. */
+  readonly isOfReplica: boolean;
   /** Set if a user has deleted the database, in milliseconds since 1970. */
   readonly deletedAtMs?: number;
   readonly expiresAtMs?: number;
@@ -74,13 +76,22 @@ async function* backupsIn(
       for await (const object of store.list(reader.folder.path, options)) {
         sizeBytes += object.sizeBytes;
       }
-      const { serverId, latestTerm } = reader;
+      const { serverId, latestTerm, isOfReplica } = reader;
       const record = deletions.get(reader.folder.path);
       const isDeleted = record !== undefined && coversBackup(record, reader);
       const deletion = isDeleted && { deletedAtMs: record.deletedAtMs, expiresAtMs: record.expiresAtMs };
       // Some S3 servers still list the folder of a deleted backup.
       if (sizeBytes > 0) {
-        yield { database, databaseId, sizeBytes, restorable: reader.restorable(), serverId, latestTerm, ...deletion };
+        yield {
+          database,
+          databaseId,
+          sizeBytes,
+          restorable: reader.restorable(),
+          serverId,
+          latestTerm,
+          isOfReplica,
+          ...deletion,
+        };
       }
     }
   }

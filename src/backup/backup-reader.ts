@@ -78,6 +78,8 @@ export class BackupReader {
   #damaged: readonly DamagedObject[] = [];
   /** See `BackupUploaderOptions`; undefined if an earlier version has written the backup. */
   serverId: string | undefined;
+  /** See `Manifest`. */
+  isOfReplica = false;
   /** Undefined for a database that was not restored, and if an earlier version has written the backup. */
   origin: Origin | undefined;
   /** The result of the last `refresh`, with which an uploader can begin. */
@@ -161,6 +163,7 @@ export class BackupReader {
     const endsWithGap = recent.at(-1)?.runs.length === 0;
     this.#damaged = damaged;
     this.serverId = manifest?.serverId;
+    this.isOfReplica = manifest?.isOfReplica === true;
     this.origin = manifest?.origin;
     this.#content = { logs, snapshots: manifest?.snapshots ?? [] };
     this.#stretches = [...restorableStretches(this.#content), ...(endsWithGap ? [unreadableEnd] : [])];

@@ -37,6 +37,7 @@ interface BackupUpkeepOptions
     | 'serverId'
     | 'origin'
     | 'isLogAudited'
+    | 'isReplica'
     | 'acks'
   > {
   /** Ends the work. */
@@ -82,7 +83,8 @@ export class BackupUpkeep implements AsyncDisposable {
     if (this.#finished === undefined && this.#isSnapshotDue(log)) {
       this.#start('snapshot', () => this.#upload(log));
     }
-    if (log.chain.isLong || (this.#finished !== undefined && !this.#isAhead(log))) {
+    const needsOwner = log.chain.manifest?.isOfReplica === true && this.#options.isReplica?.() !== true;
+    if (needsOwner || log.chain.isLong || (this.#finished !== undefined && !this.#isAhead(log))) {
       this.#start('manifest', () => this.#renew(log));
       if (log.chain.manifest !== undefined && this.#options.runtime.clock.monotonicMs() >= this.#nextDeletionMs) {
         this.#start('deletion', () => this.#deleteUnused(log));
@@ -183,9 +185,20 @@ export class BackupUpkeep implements AsyncDisposable {
     const serverId = this.#options.serverId?.();
     const isLogAudited = this.#options.isLogAudited?.();
     const sinceMs = this.#clock.cutoffMs(retentionMs, store.clockMs);
+    const isReplica = this.#options.isReplica?.();
     const keepsFences = this.#options.acks !== undefined;
     const origin = this.#options.origin?.();
-    const renewal = { nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, origin, isLogAudited, keepsFences };
+    const renewal = {
+      nowMs,
+      sinceMs,
+      snapshotIntervalMs,
+      snapshot,
+      serverId,
+      origin,
+      isLogAudited,
+      isReplica,
+      keepsFences,
+    };
     if (!(await chain.renew(renewal))) {
       return onReplaced();
     }

@@ -26,6 +26,9 @@ const repeatedErrorMs = 10 * 60 * 1000;
 /** How long uploads may fail before their log counts toward `log-retention-max-bytes`, in milliseconds. */
 const failureGraceMs = 60_000;
 
+/** How long a failed snapshot counts as failing, in milliseconds. That is longer than the pause before its next attempt. */
+const upkeepFailureMs = 90_000;
+
 interface Flush {
   readonly txId: TxId;
   readonly done: () => void;
@@ -63,6 +66,8 @@ export class BackupUploader implements AsyncDisposable {
   #lastError: DatabaseFailure | undefined;
   /** The start of the first of the consecutive failed attempts, by the monotonic clock. */
   #failingSinceMs: number | undefined;
+  /** When a snapshot or a manifest last failed, by the monotonic clock. */
+  #upkeepFailedAtMs = Number.NEGATIVE_INFINITY;
   #isInConflict = false;
   #keptFromTxId: TxId | undefined;
   #wake: (() => void) | undefined;
@@ -82,7 +87,10 @@ export class BackupUploader implements AsyncDisposable {
     this.#upkeep = new BackupUpkeep({
       ...options,
       schedule: this.#schedule,
-      onFailure: (error) => this.#note(error),
+      onFailure: (error) => {
+        this.#upkeepFailedAtMs = runtime.clock.monotonicMs();
+        this.#note(error);
+      },
       onStep: () => this.#moved(),
       onReplaced: () => this.#log.forget(),
     });
@@ -186,7 +194,9 @@ export class BackupUploader implements AsyncDisposable {
     if (this.#log.obstacle === 'behind') {
       return 'standby';
     }
-    if (this.#retryAtMs !== undefined) {
+    // Without a snapshot nothing can be restored, however well the log is uploaded.
+    const hasFailed = this.#options.runtime.clock.monotonicMs() - this.#upkeepFailedAtMs < upkeepFailureMs;
+    if (this.#retryAtMs !== undefined || (hasFailed && this.#withoutSnapshotMs !== undefined)) {
       return 'retrying';
     }
     return exposureTransactions === 0 ? 'current' : 'uploading';

@@ -112,8 +112,9 @@ async function publish(
     const { retentionMs, snapshotIntervalMs } = settings;
     const sinceMs = retentionClock.cutoffMs(retentionMs, store.clockMs);
     const serverId = options.serverId?.();
+    const isReplica = options.isReplica?.();
     const origin = options.origin?.();
-    if (await chain.renew({ nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, origin })) {
+    if (await chain.renew({ nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, origin, isReplica })) {
       return true;
     }
   }

@@ -10,6 +10,8 @@ import { type BackupSpan, guessSuperseded, spanOf } from './unrelated-backups.ts
 
 /** A backup whose database was neither deleted nor superseded. */
 export interface CurrentBackup extends BackupSpan {
+  /** See `Manifest`. */
+  readonly isOfReplica: boolean;
   /** The ids of this backup and of those that it descends from. */
   readonly ancestry: ReadonlySet<string>;
   /** The backups that it supersedes without descending from them, because somebody has chosen it or an ancestor over them. */
@@ -87,5 +89,9 @@ function relativesOf(reader: BackupReader, all: readonly BackupReader[]): Omit<C
     ancestry.add(origins.get(id)?.databaseId ?? id);
   }
   const superseded = [...ancestry].flatMap((id) => origins.get(id)?.supersedes ?? []);
-  return { ancestry, displacedIds: new Set(superseded.map(({ databaseId }) => databaseId)).difference(ancestry) };
+  return {
+    isOfReplica: reader.isOfReplica,
+    ancestry,
+    displacedIds: new Set(superseded.map(({ databaseId }) => databaseId)).difference(ancestry),
+  };
 }

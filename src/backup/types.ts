@@ -96,6 +96,8 @@ export interface BackupUploaderOptions {
   readonly serverId?: (() => string | undefined) | undefined;
   /** Known to the node that has restored the database. */
   readonly origin?: (() => Origin | undefined) | undefined;
+  /** Whether this is a replica outside a group; see `Manifest.isOfReplica`. Default: no. */
+  readonly isReplica?: (() => boolean) | undefined;
   /**
    * Whether the primary checks that its log has all changes, which earlier versions do not. A backup that begins otherwise needs a
    * baseline snapshot later. Default: yes.
@@ -134,6 +136,8 @@ export type BackupState =
   | 'retrying'
   /** Another node uploads this database. */
   | 'standby'
+  /** The cluster has this backup, but this node has no settings for it. */
+  | 'missing'
   /** Another history writes to the same place; an administrator must decide. */
   | 'conflict';
 

@@ -223,7 +223,7 @@ export function bucketWriteWaitMs(leaseMs: number): number {
 export const backupOptions = defineOptions('Backups', {
   backupTo: option.string(
     { placeholder: 'LIST' },
-    'Back up all databases continuously to these targets, comma-separated: s3://BUCKET/PREFIX or file:///DIRECTORY.',
+    'Back up all databases continuously to these targets, comma-separated: s3://BUCKET/PREFIX or file:///DIRECTORY. none: no backups, even in a cluster that has them.',
   ),
   backupKeyFile: option.path(
     { placeholder: 'FILE' },

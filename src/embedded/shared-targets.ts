@@ -28,7 +28,7 @@ function claimsOfThread(): Map<string, Claim> {
  */
 export function claimTarget({ directory, backup }: HostOptions, user: Claim['user']): void {
   const target = backup?.backupTo;
-  if (target === undefined) {
+  if (target === undefined || target === 'none') {
     return;
   }
   const claims = claimsOfThread();

@@ -185,7 +185,7 @@ export interface ReplicaStatus {
 
 /** Whether a node works as it should. */
 export interface Health {
-  /** False if a problem stops reads or writes, or a backup belongs to another node. Others, such as an outage of a backup that no write waits for, are only listed. */
+  /** False if a problem stops reads or writes, or a backup is missing, refused, another node's, or has failed for a minute. Others are only listed. */
   readonly isHealthy: boolean;
   /** At most 100. */
   readonly problems: readonly HealthProblem[];

@@ -376,7 +376,7 @@ test('each member of a cluster tells whether everything is in the backup', async
 test('each member waits for the backup after a login there, also if the primary lacks the settings for backups', async (t) => {
   const fixture = new GroupFixture(t);
   const { url, flags } = backupPlace(fixture.root);
-  const one = await fixture.startCluster('one', []);
+  const one = await fixture.startCluster('one', ['--backup-to=none']);
   const servers = [
     one,
     await fixture.start('two', '--join', ...flags),

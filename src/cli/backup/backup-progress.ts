@@ -21,7 +21,7 @@ interface Copy {
 
 /**
  * The progress of each database that the asked node lists, with those of other nodes.
- * @throws QuorateError BACKUP_CONFLICT
+ * @throws QuorateError BACKUP_CONFLICT; BACKUP_REFUSED if the asked node, or all copies of a database, lack the settings for the backups of their cluster
  */
 export function backupProgress(asked: Answer, others: readonly Answer[]): BackupProgress[] {
   const all = [asked, ...others].flatMap(({ nodeName, databases }) =>
@@ -36,6 +36,7 @@ export function backupProgress(asked: Answer, others: readonly Answer[]): Backup
   );
   return [...asked.databases, ...ungrouped.map(({ status }) => status)].map((own) => {
     const copies = copiesByName.get(own.database) ?? [];
+    refuseMissingBackup(copies.some(({ status }) => hasLocation(status)) ? [own] : copies.map(({ status }) => status));
     if (own.nodes !== undefined) {
       return placedProgress(own, own.nodes, copies);
     }
@@ -43,11 +44,22 @@ export function backupProgress(asked: Answer, others: readonly Answer[]): Backup
   });
 }
 
+function hasLocation({ backups }: DatabaseStatus): boolean {
+  return backups.some(({ state }) => state !== 'missing');
+}
+
+function refuseMissingBackup(statuses: readonly DatabaseStatus[]): void {
+  const { lastError } = statuses.flatMap(({ backups }) => backups).find(({ state }) => state === 'missing') ?? {};
+  if (lastError !== undefined) {
+    throw new QuorateError('BACKUP_REFUSED', lastError.message, { hint: lastError.hint });
+  }
+}
+
 /** The progress of a database that the asked member does not upload. Members that lack the settings for backups say nothing about it. */
 function progressOfOthers(own: DatabaseStatus, copies: readonly Copy[]): BackupProgress {
   const statuses = copies.map(({ status }) => status);
   const lastTxId = isWorking(own) ? own.appliedTxId : Math.max(...statuses.map(({ appliedTxId }) => appliedTxId));
-  const backedUp = statuses.filter(({ backups }) => backups.length > 0);
+  const backedUp = statuses.filter(hasLocation);
   const uploader = backedUp.findLast((status) => !isStandby(status) && status.appliedTxId >= lastTxId);
   if (uploader !== undefined) {
     return progressOf(uploader);
@@ -77,7 +89,7 @@ function placedProgress(
   }
   const statuses = working.map(({ status }) => status);
   const lastTxId = Math.max(...statuses.map(({ commitTxId }) => commitTxId));
-  const backedUp = statuses.filter(({ backups }) => backups.length > 0);
+  const backedUp = statuses.filter(hasLocation);
   const current = backedUp.filter(({ commitTxId }) => commitTxId === lastTxId);
   const uploader = current.find((status) => !isStandby(status));
   if (uploader !== undefined) {
@@ -97,9 +109,9 @@ export function isSystemGroup({ database, inGroup }: DatabaseStatus): boolean {
   return database === systemDatabaseName && inGroup === true;
 }
 
-/** Whether only other members of the group can upload the backups. */
-export function isStandby({ backups }: DatabaseStatus): boolean {
-  return backups.length > 0 && backups.every(({ state }) => state === 'standby');
+/** Whether only other members of the group can upload the backups. Without a group, `standby` means that they have more than this replica. */
+export function isStandby({ backups, inGroup }: DatabaseStatus): boolean {
+  return inGroup !== false && backups.length > 0 && backups.every(({ state }) => state === 'standby');
 }
 
 /** Whether a member of a group has no location for backups, although others may have one. */

@@ -34,7 +34,7 @@ import { ProgressLine } from '../terminal/progress-line.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { databaseIdOption } from './backup-commands.ts';
 import { restoreRows } from './restore-rows-command.ts';
-import { chooseServer, refuseOtherServers } from './server-choice.ts';
+import { chooseServer, refuseOtherServers, withoutReplicas } from './server-choice.ts';
 
 const restoreOptions = {
   ...defineOptions('Backups', {
@@ -157,7 +157,7 @@ async function restoreInto(
     const restorer = new LocalRestorer({ archive: new LocalArchive(node.backups), node });
     return await restore(context, values, restorer, request);
   }
-  const { backups } = await new LocalArchive(node.backups).listWithTerms(request);
+  const { backups, replicas } = withoutReplicas((await new LocalArchive(node.backups).listWithTerms(request)).backups);
   const atMs = request.until?.$case === 'timeMs' ? request.until.value : undefined;
   const { serverId, databases, deleted } = chooseServer(backups, request.databaseId, atMs);
   const archive = new LocalArchive(node.backups, { serverId });
@@ -175,6 +175,12 @@ async function restoreInto(
   writeProblems(
     context.streams,
     deleted.map((name) => `${name} is left out, because it was deleted. To get it: quorate restore ${name}`),
+  );
+  writeProblems(
+    context.streams,
+    replicas.map(
+      (name) => `${name} is left out, because it was a replica. To make it a primary: quorate restore ${name}`,
+    ),
   );
 }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { BackupWithTerm } from '../../node/interface.ts';
-import { chooseServer } from './server-choice.ts';
+import { chooseServer, withoutReplicas } from './server-choice.ts';
 
 /** A backup with transactions between two times. */
 function backup(
@@ -74,4 +74,10 @@ test('a name is left out if its last database was deleted until the time that is
   const deletedAt = (atMs?: number) => chooseServer(backups, '', atMs).deleted;
   assert.deepEqual([deletedAt(25), deletedAt(35), deletedAt()], [[], ['erased', 'reused'], ['erased']]);
   assert.deepEqual(chooseServer(backups, '').databases, ['reused', 'systemdb']);
+});
+
+test('the replicas of a server are left out, but not those of a whole follower', () => {
+  const replica = (database: string): BackupWithTerm => ({ ...backup(database, 'edge', [10, 20]), isOfReplica: true });
+  assert.deepEqual(withoutReplicas([backup('systemdb', 'edge', [10, 20]), replica('shop')]).replicas, ['shop']);
+  assert.deepEqual(withoutReplicas([replica('systemdb'), replica('shop')]).replicas, []);
 });

@@ -47,6 +47,24 @@ export function chooseServer(backups: readonly BackupWithTerm[], wantedId: strin
   return { serverId: chosen?.serverId ?? '', databases: [...own.existing], deleted: [...deleted] };
 }
 
+/**
+ * Separates the backups of a server's replicas, which would come back as second primaries. Those of a whole follower stay, because they
+ * are meant to replace its upstream.
+ */
+export function withoutReplicas(all: readonly BackupWithTerm[]): {
+  readonly backups: readonly BackupWithTerm[];
+  readonly replicas: readonly string[];
+} {
+  const followers = new Set(
+    all
+      .filter((backup) => backup.database === systemDatabaseName && backup.isOfReplica)
+      .map(({ serverId }) => serverId),
+  );
+  const backups = all.filter(({ isOfReplica, serverId }) => !isOfReplica || followers.has(serverId));
+  const namesIn = (some: readonly BackupWithTerm[]): Set<string> => new Set(some.map(({ database }) => database));
+  return { backups, replicas: [...namesIn(all).difference(namesIn(backups))] };
+}
+
 /** The names of the backups, by whether their last database was deleted until a time. */
 function namesOf(backups: readonly BackupWithTerm[], atMs: number): Record<'existing' | 'deleted', Set<string>> {
   const names = { existing: new Set<string>(), deleted: new Set<string>() };

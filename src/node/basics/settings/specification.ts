@@ -7,6 +7,7 @@
 import type { DatabaseSettings, Upstream } from '../../../database/interface.ts';
 import type { SourceRequest } from '../../../proto/interface.ts';
 import { isPartial, type MultiPart } from '../../../sqlite/interface.ts';
+import { thisNodeHost } from './follow-settings.ts';
 
 /**
  * What a database is on this node. Primaries that exchange rows with other databases have a kind of their own. The settings of an `unknown`
@@ -51,9 +52,18 @@ export class DatabaseSpecification {
     return this.settings?.group !== undefined;
   }
 
-  /** Whether this node or its group has the original, which is written, backed up and restored here. Others are copies. */
+  /** Whether this node or its group has the original, which is written and restored here. Others are copies. */
   get isOriginal(): boolean {
     return this.settings?.role === 'primary' || this.isInGroup;
+  }
+
+  /**
+   * Whether the backup locations of this node apply to it. They do not to a replica of another database of this node, whose original they
+   * cover, nor to the outdated copy of a former member of a group.
+   */
+  get hasBackupOfNode(): boolean {
+    const isLocalReplica = this.settings?.replication.upstream?.host === thisNodeHost;
+    return this.isOriginal || (this.kind === 'replica' && !isLocalReplica && this.settings?.hasLeftGroup !== true);
   }
 
   /** The database that it follows with a replicator of its own. */

@@ -86,10 +86,17 @@ export class BackupExpiry implements Disposable {
     this.#scheduleRound(roundDelayMs.first);
   }
 
-  /** Runs a user's deletion of a database, and records it if it succeeds. Deleting a replica leaves the backup of its original alone. */
-  async recordDeletion<Result>(database: string, run: () => Promise<Result>): Promise<Result> {
+  /**
+   * Runs a user's deletion of a database, and records it if it succeeds. Deleting a replica leaves the backup of its original alone.
+   * @param options.isOfUpstream whether the replica goes because its original was deleted
+   */
+  async recordDeletion<Result>(
+    database: string,
+    run: () => Promise<Result>,
+    { isOfUpstream = false } = {},
+  ): Promise<Result> {
     const { runtime, retentionMs, retentionClock } = this.#options.backups;
-    const { databaseId, targets, readEnd } = await this.#backupOf(database);
+    const { databaseId, targets, readEnd } = await this.#backupOf(database, { isOfUpstream });
     const result = await run();
     if (databaseId !== '' && targets.length > 0) {
       retentionClock.observe();
@@ -106,11 +113,11 @@ export class BackupExpiry implements Disposable {
     return result;
   }
 
-  async #backupOf(database: string): Promise<OwnBackup> {
+  async #backupOf(database: string, { isOfUpstream }: { readonly isOfUpstream: boolean }): Promise<OwnBackup> {
     const { databases, backups, groups } = this.#options;
     const copy = databases.find(database);
     if (copy !== undefined && !copy.specification.isInGroup) {
-      return backupOfSingleCopy(copy);
+      return copy.specification.isOriginal || isOfUpstream ? backupOfSingleCopy(copy) : { databaseId: '', targets: [] };
     }
     // The copy and the map may still have the id from before a restore.
     const group = (await groups()?.storeOf(database).read())?.config;
@@ -249,13 +256,13 @@ function byClockOfStore(deletion: Deletion, storeClockMs = 0): Deletion {
 
 /** Other servers may have a database with the same id. A backup to which this copy does not upload may be theirs. */
 function backupOfSingleCopy(copy: ManagedDatabase): OwnBackup {
-  const { backup, openDatabase, idleSummary, settings, specification } = copy;
+  const { backup, openDatabase, idleSummary, settings } = copy;
   const isInConflict = (target: string) => backup.uploadersByTarget.get(target)?.status().state === 'conflict';
   return {
-    databaseId: specification.isOriginal ? hexDatabaseId(copy) : '',
+    databaseId: hexDatabaseId(copy),
     targets: backup.targets.filter((target) => !isInConflict(target)),
     readEnd: () => ({
-      term: settings?.term ?? 0,
+      term: Math.max(settings?.term ?? 0, (openDatabase?.positions() ?? idleSummary?.positions)?.term ?? 0),
       txId: openDatabase?.positions().commit ?? idleSummary?.shown.txId ?? 0,
     }),
   };

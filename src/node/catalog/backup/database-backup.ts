@@ -6,7 +6,7 @@ import {
   type BackupTest,
   type BackupUploader,
 } from '../../../backup/interface.ts';
-import type { Database, ZoneRule } from '../../../database/interface.ts';
+import { type Database, toDatabaseFailure, type ZoneRule } from '../../../database/interface.ts';
 import { QuorateError } from '../../../errors/interface.ts';
 import type { AddedSnapshot } from '../../../proto/interface.ts';
 import type { DatabaseSpecification } from '../../basics/settings/specification.ts';
@@ -58,8 +58,8 @@ const reloadTimeoutMs = 2_000;
 const maxFailingMs = 30_000;
 
 /**
- * Backs up one database of this node while it is open, to each of its targets (the URLs of backup locations). A primary is uploaded by its
- * node, a replica only if its own settings name a target. In a group, one member uploads, and the others stand by. If the coordinator is a
+ * Backs up one database of this node while it is open, to each of its targets (the URLs of backup locations). A primary or a replica is
+ * uploaded by its node; if both have the same target, each continues after the uploads of the other. In a group, one member uploads, and the others stand by. If the coordinator is a
  * bucket, that member is the primary.
  *
  * It also keeps the results of test restores, and adds baseline snapshots: complete snapshots with which later restores begin.
@@ -242,8 +242,8 @@ export class DatabaseBackup {
   /** Where the database is backed up, according to its settings and those of the node. */
   get targets(): readonly string[] {
     const { specification, node, isCreationPending } = this.#options;
-    const { settings, isOriginal } = specification();
-    const chosen = isCreationPending() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
+    const { settings, isOriginal, hasBackupOfNode } = specification();
+    const chosen = isCreationPending() ? [] : (settings?.backupTo ?? (hasBackupOfNode ? node.defaultTargets : []));
     const needsBucket = isOriginal && (this.bucket.isSeeded || !isCreationPending());
     const bucket = needsBucket ? node.bucketTarget : undefined;
     return bucket === undefined || chosen.includes(bucket) ? chosen : [bucket, ...chosen];
@@ -381,6 +381,18 @@ export class DatabaseBackup {
     });
   }
 
+  /** The status of the backup that the cluster has, and for which this node lacks the settings; empty if there is none. */
+  missingStatus(): TestedBackupStatus[] {
+    const { node, specification } = this.#options;
+    const missing = node.missingBackup();
+    if (missing === undefined || !specification().isInGroup || specification().settings?.backupTo !== undefined) {
+      return [];
+    }
+    const lastError = toDatabaseFailure(missing.error, node.runtime.clock.nowMs());
+    const nothing = { exposureMs: 0, exposureTransactions: 0, uploadedAtMs: 0, snapshotAtMs: 0, lastTest: undefined };
+    return [{ ...nothing, state: 'missing', target: missing.target, lastError }];
+  }
+
   /**
    * Whether the database must stay open for its backup: transactions or zones are not known to be in it, a baseline snapshot is on its way,
    * or the last test has failed, which only the metrics of open databases show.
@@ -388,7 +400,9 @@ export class DatabaseBackup {
   get needsOpenDatabase(): boolean {
     const isBackedUp = ({ state, exposureTransactions }: BackupStatus) =>
       state === 'standby'
-        ? this.#options.node.bucketTarget !== undefined || (this.#reporter !== undefined && this.uploadDuty.isBackedUp)
+        ? !this.#options.specification().isInGroup ||
+          this.#options.node.bucketTarget !== undefined ||
+          (this.#reporter !== undefined && this.uploadDuty.isBackedUp)
         : state === 'current' && exposureTransactions === 0;
     const needsWork = (status: TestedBackupStatus) => status.lastTest?.failure !== undefined || !isBackedUp(status);
     const owesZones = this.#backupsByTarget.keys().some((target) => this.#owesZoneRule(target));

@@ -17,7 +17,18 @@ export function differingBackup(backups: readonly BackupStatus[]): BackupStatus 
   return backups.find(({ lastTest }) => (lastTest?.differsAtTxId ?? 0) > 0);
 }
 
+type Progress = Pick<BackupStatus, 'state' | 'exposureMs'> & {
+  readonly lastError?: { readonly code: string } | undefined;
+};
+
 /** The first backup that is further behind than a limit in milliseconds, or that cannot continue. */
-export function lateBackup(backups: readonly BackupStatus[], maxLagMs = defaultMaxLagMs): BackupStatus | undefined {
-  return backups.find(({ state, exposureMs }) => state === 'conflict' || exposureMs > maxLagMs);
+export function lateBackup<Status extends Progress>(
+  backups: readonly Status[],
+  maxLagMs = defaultMaxLagMs,
+): Status | undefined {
+  const isRefused = ({ state, lastError }: Progress): boolean =>
+    state === 'retrying' && lastError?.code === 'BACKUP_REFUSED';
+  return backups.find(
+    (one) => ['conflict', 'missing'].includes(one.state) || isRefused(one) || one.exposureMs > maxLagMs,
+  );
 }

@@ -31,6 +31,10 @@ export class NodeBackups implements AsyncDisposable {
   readonly targetStores: BackupTargets;
   /** Where databases without a setting of their own are backed up. */
   readonly defaultTargets: readonly string[];
+  /** Whether the options say where to back up, even if that is `none`. */
+  readonly isConfigured: boolean;
+  /** Set while the cluster of this node has backups, and the node has no settings for them. */
+  missingBackup: () => { readonly target: string; readonly error: QuorateError } | undefined = () => undefined;
   /** The key with which backups are encrypted. */
   readonly seal: SealOptions;
   /** Default: compresses and encrypts on other threads. A simulation replaces it. */
@@ -70,6 +74,7 @@ export class NodeBackups implements AsyncDisposable {
     );
     this.targetStores = new BackupTargets(runtime, (target) => target === this.bucketTarget, { allowPlainText });
     this.defaultTargets = backupTo === undefined ? [] : parseTargetList(backupTo);
+    this.isConfigured = backupTo !== undefined;
     this.seal = { key: backupKeyFile === undefined ? undefined : readKeyFile(backupKeyFile) };
     this.seedFrom = seedFrom;
     this.#settings = {
@@ -132,6 +137,7 @@ export class NodeBackups implements AsyncDisposable {
       runtime,
       serverId,
       origin: () => readOrigin({ runtime, directory: database.directory }, database.databaseId),
+      isReplica: () => database.settings.role === 'replica' && database.settings.group === undefined,
       settings: this.#settings,
       retentionClock: this.retentionClock,
     };
@@ -143,14 +149,14 @@ export class NodeBackups implements AsyncDisposable {
   }
 }
 
-/** Splits a comma-separated list of URLs. */
+/** Splits a comma-separated list of URLs, or `none`. */
 function parseTargetList(text: string): readonly string[] {
-  return [...new Set(text.split(',').map((target) => target.trim()))];
+  return text === 'none' ? [] : [...new Set(text.split(',').map((target) => target.trim()))];
 }
 
 /** Reads the setting of one database; undefined for the targets of the node. */
 export function parseBackupSetting(text: string): readonly string[] | undefined {
-  return text === 'default' ? undefined : text === 'none' ? [] : parseTargetList(text);
+  return text === 'default' ? undefined : parseTargetList(text);
 }
 
 /** The object stores that a node backs up to, by URL. All databases share one connection to each. */

@@ -199,7 +199,8 @@ export class ManagedDatabase {
 
   /** Status of its backups, also while it is idle. */
   get backups(): readonly TestedBackupStatus[] {
-    return this.#idleSummary?.backups ?? this.backup.status();
+    const backups = this.#idleSummary?.backups ?? this.backup.status();
+    return backups.length > 0 ? backups : this.backup.missingStatus();
   }
 
   /** Why the database is not open, or cannot write or apply. */

@@ -83,9 +83,12 @@ async function chooseAll(node: Node, signal: AbortSignal | undefined): Promise<C
   const isOwn = ({ serverId = '' }: CurrentBackup) =>
     users?.ancestry.has(serverId) ||
     !(users?.displacedIds.has(serverId) || servers.some(({ ancestry }) => ancestry.has(serverId)));
+  // A replica of this node would come back as a second primary. The backups of a whole follower are meant to replace its upstream.
+  const wasPrimary = ({ isOfReplica }: CurrentBackup): boolean => !isOfReplica || users?.isOfReplica === true;
   const choice: Choice = new Map();
   for (const [name, backups] of stored) {
-    const backup = name === systemDatabaseName ? users : onlyBackup(node, name, backups.filter(isOwn));
+    const backup =
+      name === systemDatabaseName ? users : onlyBackup(node, name, backups.filter(isOwn).filter(wasPrimary));
     if (backup !== undefined) {
       choice.set(name, backup.databaseId);
     }

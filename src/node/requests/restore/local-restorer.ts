@@ -233,6 +233,7 @@ interface BackupReference {
 /** A listed backup with the highest term of its transactions. */
 export interface BackupWithTerm extends ListedBackup {
   readonly latestTerm: number;
+  readonly isOfReplica?: boolean;
 }
 
 /** Maximum number of transactions in one message of `log`. */
@@ -296,7 +297,7 @@ export class LocalArchive implements BackupArchive {
 
   async list(request: ListBackupsRequest): Promise<ListBackupsResponse> {
     const { backups, problems } = await this.listWithTerms(request);
-    const listed = backups.map(({ latestTerm: _, ...backup }) => {
+    const listed = backups.map(({ latestTerm: _term, isOfReplica: _isOfReplica, ...backup }) => {
       const use = this.#options.expiry?.knownUseOf({ ...backup, isDeleted: backup.deletedAtMs !== undefined });
       return use === 'unused' ? { ...backup, unused: true } : backup;
     });

@@ -66,6 +66,7 @@ import {
 } from '../../topology/following/database-list.ts';
 import { checkReplicationFlags } from '../../topology/following/replication-flags.ts';
 import { ServerFollower, stopFollowing } from '../../topology/following/server-follower.ts';
+import { ClusterBackups } from '../../topology/groups/cluster-backups.ts';
 import type { Groups } from '../../topology/groups/groups.ts';
 import type { Placement } from '../../topology/placement/placement.ts';
 import { setCopyAside } from '../../topology/placement/released-copies.ts';
@@ -115,6 +116,7 @@ export class Node implements AsyncDisposable {
   readonly backupPeers: BackupPeers;
   readonly backupTester: BackupTester;
   readonly backupExpiry: BackupExpiry;
+  readonly #clusterBackups: ClusterBackups;
   /** Earlier states of the databases. */
   readonly pastStates: PastStates;
   readonly #transport: GrpcReplicationTransport;
@@ -171,6 +173,8 @@ export class Node implements AsyncDisposable {
     this.#problemRecorder = new ProblemRecorder(runtime, this.history, () => this.findProblems());
     this.threads = options.threads ?? new DataThreads(runtime, limits.dataThreads);
     this.backups = parts.backups;
+    this.#clusterBackups = new ClusterBackups(this.backups, () => this.#groups);
+    this.backups.missingBackup = () => this.#clusterBackups.missing;
     this.certificate = openCertificate(runtime, options.tls, certificateNames(options));
     this.#transport = new GrpcReplicationTransport({
       clock: runtime.clock,
@@ -269,6 +273,11 @@ export class Node implements AsyncDisposable {
     const { directory, databaseLimits } = this.options;
     const { minFreeBytes } = databaseLimits;
     yield* this.#mode.findProblems(this);
+    const { error } = this.backups.missingBackup() ?? {};
+    if (error !== undefined) {
+      const { code, message: text, hint = '' } = error;
+      yield { id: 'missing backup', code, text, hint, resolvedText: 'this node has its settings for backups' };
+    }
     // A database with a problem does not become idle.
     yield* findNodeProblems(this.databases.active.list(), {
       directory,
@@ -484,6 +493,7 @@ export class Node implements AsyncDisposable {
     });
     this.backupTester.start();
     this.backupExpiry.start();
+    void this.#clusterBackups.start();
     this.databases.watch((name, one) => this.#scrubs.idle.set(name, one?.state === 'idle' ? one.scrubber : undefined));
     this.#scrubs.start();
     this.#isReady = true;
@@ -575,6 +585,8 @@ export class Node implements AsyncDisposable {
     }
     this.#follower = new ServerFollower({
       databases: this.databases,
+      delete: (name, check) =>
+        this.backupExpiry.recordDeletion(name, () => this.databases.delete(name, check), { isOfUpstream: true }),
       setAside: (name, check) => this.#setFollowedCopyAside(name, check),
       directory: this.#transport,
       runtime: this.runtime,
@@ -755,6 +767,7 @@ export class Node implements AsyncDisposable {
     this.logBudget[Symbol.dispose]();
     this.#logVerifier[Symbol.dispose]();
     this.backupExpiry[Symbol.dispose]();
+    this.#clusterBackups[Symbol.dispose]();
     this.openDatabases[Symbol.dispose]();
     this.#upstreamChanges[Symbol.dispose]();
     await this.#follower?.[Symbol.asyncDispose]();

@@ -212,6 +212,9 @@ function backupRisk(all: readonly DatabaseStatus[], backups: readonly BackupStat
   if (backupWithFailedTest(backups) !== undefined) {
     return atRisk('the backup has failed its test restore');
   }
+  if (backups.some(({ state }) => state === 'missing')) {
+    return atRisk('a node has no settings for backups');
+  }
   const exposureMs = largestExposureMs(backups);
   if (exposureMs > lateBackupMs) {
     return atRisk(`the last backup is ${Math.round(exposureMs / lateBackupMs)} min old`);

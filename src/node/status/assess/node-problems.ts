@@ -6,6 +6,7 @@ import { changedCopyHint, diskSpaceFailure } from '../../../database/interface.t
 import type { ErrorCode } from '../../../errors/interface.ts';
 import { withoutDataFolderPath } from '../../basics/data-directory/node-directory.ts';
 import { replicaQuorum } from '../../basics/settings/follow-settings.ts';
+import { lateBackup } from '../../catalog/backup/late-backup.ts';
 import type { ManagedDatabase } from '../../catalog/databases/managed-database.ts';
 import { differenceStatus } from '../collect/difference-status.ts';
 import { isReplicationStuck } from './failures.ts';
@@ -142,14 +143,16 @@ function* findReplicationProblems(managed: ManagedDatabase, folder: DataFolder):
 }
 
 function* findBackupProblems({ name: database, openDatabase, backup }: ManagedDatabase): Generator<Problem> {
-  for (const { state, target, lastError } of openDatabase === undefined ? [] : backup.status()) {
+  for (const status of openDatabase === undefined ? [] : backup.status()) {
+    const { state, target, lastError } = status;
     if ((state === 'retrying' || state === 'conflict') && lastError !== undefined) {
       const { code, message, hint } = lastError;
       const resolvedText = `the backup to ${target} works again`;
       const text = `the backup fails: ${message}`;
       const isAwaited = openDatabase?.settings.acks?.level.kind === 'bucket' && backup.bucket.isTarget(target);
-      // An outage ends by itself, but a conflict only when somebody acts.
-      const isTolerated = state === 'retrying' && !isAwaited;
+      // A short outage ends by itself. So may any outage of the coordinator's bucket, during which a platform must not replace the instances.
+      const mayEnd = backup.bucket.isTarget(target) || lateBackup([status]) === undefined;
+      const isTolerated = state === 'retrying' && mayEnd && !isAwaited;
       yield { id: `backup ${target}`, code, isTolerated, text, hint, resolvedText, database };
     }
   }

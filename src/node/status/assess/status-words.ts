@@ -59,6 +59,9 @@ export function backupProblem({ backups }: DatabaseStatus): string {
     return failure === undefined ? '' : `BACKUP IS NOT USABLE: ${failure.code}: ${failure.message}`;
   }
   const reason = late.lastError === undefined ? '' : `: ${late.lastError.code}: ${late.lastError.message}`;
+  if (late.state === 'missing') {
+    return `NO BACKUP${reason}`;
+  }
   return `BACKUP IS BEHIND by ${exposureText(late)}${reason}`;
 }
 

@@ -37,6 +37,7 @@ const options = {
   nodeId: 'me',
   upstream: () => ({ ...address, database: 'systemdb' }),
   isWanted: () => true,
+  delete: refuse,
   setAside: refuse,
   intervalMs: 1000,
   maxIntervalMs: 8000,
@@ -63,6 +64,11 @@ async function rounds(here: readonly string[], answers: readonly Answer[]) {
   const follower = new ServerFollower({
     runtime: { ...runtime, timers: { ...runtime.timers, sleep }, random: { ...runtime.random, next: () => 0.5 } },
     ...options,
+    delete: async (name, check) => {
+      check?.(databases.get(name) as ManagedDatabase);
+      actions.push(`delete ${name}`);
+      databases.delete(name);
+    },
     setAside: async (name) => {
       actions.push(`set aside ${name}`);
       databases.delete(name);
@@ -77,11 +83,6 @@ async function rounds(here: readonly string[], answers: readonly Answer[]) {
         const database = followed(name);
         databases.set(name, database);
         return database;
-      },
-      delete: async (name, check) => {
-        check?.(databases.get(name) as ManagedDatabase);
-        actions.push(`delete ${name}`);
-        databases.delete(name);
       },
     },
   });
@@ -133,7 +134,6 @@ test('of many new databases, the next is created when one has its content', asyn
       ...allIdle,
       list: () => [],
       changeSettings: refuse,
-      delete: refuse,
       create: async (name) => {
         const content = Promise.withResolvers<void>();
         created.push(content);
@@ -156,7 +156,7 @@ test('a poll visits the databases only after a change on either server', async (
   let answer = await answerOf(['a']);
   let polls = 0;
   const list = mock.fn(() => [followed('a')]);
-  const databases = { ...allIdle, list, changeSettings: refuse, delete: refuse, create: refuse };
+  const databases = { ...allIdle, list, changeSettings: refuse, create: refuse };
   const listDatabases = async () => {
     polls += 1;
     return answer;

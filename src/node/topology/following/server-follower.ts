@@ -23,8 +23,9 @@ const firstContentTimeoutMs = 5_000;
 const answersBeforeRemoval = 2;
 
 export interface ServerFollowerOptions {
-  readonly databases: Pick<DatabaseCatalog, 'list' | 'find' | 'create' | 'changeSettings' | 'delete'> &
-    VersionedCatalog;
+  readonly databases: Pick<DatabaseCatalog, 'list' | 'find' | 'create' | 'changeSettings'> & VersionedCatalog;
+  /** Deletes a database, and lets its backups expire. `check` throws to prevent that. */
+  readonly delete: DatabaseCatalog['delete'];
   /** Takes a database off this node and keeps its files. `check` throws to prevent that. */
   readonly setAside: (name: string, check: (database: ManagedDatabase) => void) => Promise<void>;
   /** Lists the databases of the followed server. */
@@ -260,7 +261,7 @@ export class ServerFollower implements AsyncDisposable {
     const databaseId = databases.find(name)?.databaseId;
     const check = ({ settings }: ManagedDatabase) => requireFollowed(name, settings?.replication.followed, id);
     if (databaseId !== undefined && deletedIds.some((deletedId) => deletedId.equals(databaseId))) {
-      await databases.delete(name, check);
+      await this.#options.delete(name, check);
       runtime.logger.warn({ database: name }, 'deleted a database because it was deleted on the followed server');
     } else {
       await setAside(name, check);
