@@ -30,6 +30,7 @@ import {
   sourceDatabaseOf,
   standalonePrimary,
   statusJson,
+  undoUnusedRestore,
   updateDatabase,
   visibleClusterStatus,
   writerOf,
@@ -358,6 +359,7 @@ export class NodeHost {
     if (source !== undefined) {
       return await this.#addSource(name, source, { ...others, database });
     }
+    await undoUnusedRestore(this.#node, name);
     if (!this.#node.databases.has(name)) {
       return await this.#create(name, upstream);
     }

@@ -144,6 +144,7 @@ test('a deleted database comes back neither with a start nor with --all, also af
   const first = await start('first');
   await createItems(first);
   await first.stop();
+  const [firstId = ''] = fs.readdirSync(path.join(folder, 'systemdb'));
   const second = await start('second', '--backup-retention=1s');
   const beforeDeletion = new Date().toISOString();
   await command(second, 'database', 'delete', database, '--yes');
@@ -153,7 +154,7 @@ test('a deleted database comes back neither with a start nor with --all, also af
   const { exitCode, stderr } = await restoreAll('all');
   assert.equal(exitCode, 0, stderr);
   assert.match(stderr, /shop is left out, because it was deleted/);
-  await restoreAll('earlier', '--to-time', beforeDeletion);
+  await restoreAll('earlier', '--to-time', beforeDeletion, '--database-id', firstId);
   await (await start('third')).stop();
   const hasShop = (name: string) => fs.existsSync(path.join(fixture.root, name, 'databases', database));
   assert.deepEqual(['all', 'earlier', 'third'].map(hasShop), [false, true, false]);
@@ -166,6 +167,24 @@ test('a new replica restores nothing from the location of its primary', async (t
   await addItem(primary, 1);
   const replica = await start('replica', ...follow(primary));
   assert.equal((await replica.database('systemdb')).role, 'replica');
+  assert.equal(fs.readdirSync(path.join(folder, database)).length, 1);
+});
+
+test('a database that a program follows is a replica, although its start has found a backup', async (t) => {
+  const { fixture, folder, start } = servers(t);
+  const primary = await start('primary');
+  await createItems(primary);
+  await addItem(primary, 1);
+  const backup = { to: pathToFileURL(folder).href };
+  await using node = await Quorate.open({ directory: path.join(fixture.root, 'program'), backup });
+  const replica = await node.replica(database, {
+    host: '127.0.0.1',
+    port: primary.port,
+    username: 'admin',
+    password: adminPassword,
+  });
+  await addItem(primary, 2);
+  await until('it follows', async () => (await replica.all('SELECT * FROM items').catch(() => [])).length === 2);
   assert.equal(fs.readdirSync(path.join(folder, database)).length, 1);
 });
 

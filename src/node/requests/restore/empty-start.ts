@@ -3,14 +3,16 @@
  * writes that no restore can merge with the earlier ones.
  */
 import path from 'node:path';
-import type { CurrentBackup } from '../../../backup/interface.ts';
+import { type CurrentBackup, DeletionRecords } from '../../../backup/interface.ts';
 import { isRootDirectory, ownFileOf } from '../../../config/interface.ts';
-import { QuorateError } from '../../../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import { shellWord } from '../../../formats/interface.ts';
 import type { RestoreResponse } from '../../../proto/interface.ts';
+import { hexDatabaseId } from '../../basics/group-config/group-changes.ts';
 import { builtInDatabases, defaultDatabaseName, systemDatabaseName } from '../../basics/settings/database-names.ts';
 import { hasCoordinator } from '../../basics/settings/node-options.ts';
 import { findStoredDatabases } from '../../catalog/backup-checks/stored-databases.ts';
+import type { ManagedDatabase } from '../../catalog/databases/managed-database.ts';
 import type { Node } from '../../startup/lifecycle/node.ts';
 import { databaseIdOptionsText } from './backup-choice.ts';
 import { LocalArchive, LocalRestorer } from './local-restorer.ts';
@@ -29,6 +31,9 @@ interface EmptyStartOptions {
 
 /** The id of the backup for each name. */
 type Choice = Map<string, string>;
+
+/** The last transaction with which each database has come from its backup, in this process. */
+const restoredTxIds = new WeakMap<ManagedDatabase, number>();
 
 /**
  * Call this before `Node.start`. An interrupted restore continues at the next start.
@@ -177,5 +182,27 @@ async function restoreChosen(
     };
     const request = { target: '', database, databaseId, newName: '', replace: false, dryRun: false };
     await restorer.restore(request, logProblems, signal);
+    restoredTxIds.set(databases.get(database), (await databases.wake(database)).positions().tip);
+  }
+}
+
+/**
+ * Removes a database that this start has restored, with its new backup, unless it has been written to. A program says only after the start
+ * that a database is a replica, which must get its content from its upstream.
+ */
+export async function undoUnusedRestore({ databases, backups, runtime }: Node, database: string): Promise<void> {
+  const managed = builtInDatabases.has(database) ? undefined : databases.find(database);
+  const restoredTxId = managed && restoredTxIds.get(managed);
+  if (managed === undefined || restoredTxId === undefined || (await managed.wake()).positions().tip !== restoredTxId) {
+    return;
+  }
+  const databaseId = hexDatabaseId(managed);
+  await databases.delete(database);
+  for (const target of backups.defaultTargets) {
+    const records = new DeletionRecords(await backups.targetStores.open(target), backups.seal);
+    await records.eraseBackup({ database, databaseId }).catch((error: unknown) => {
+      const fields = { database, databaseId, error: asQuorateError(error).message };
+      runtime.logger.warn(fields, 'cannot delete an unused backup');
+    });
   }
 }
