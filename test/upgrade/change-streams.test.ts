@@ -3,14 +3,15 @@ import assert from 'node:assert/strict';
 import path from 'node:path';
 import { test } from 'node:test';
 import { type ChangedTransaction, type ChangeOptions, connect } from 'quorate/client';
+import { loggedIn } from '../command-line.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from '../server-process.ts';
-import { releaseMissing, releases, unpackRelease } from './released-version.ts';
+import { latestRelease, releaseMissing, releases, unpackRelease } from './released-version.ts';
 
 const database = 'defaultdb';
 
 /** Processes the next transaction with changes. */
-async function next({ httpUrl }: ServerProcess, options: ChangeOptions): Promise<ChangedTransaction> {
-  await using db = await connect({ nodes: [httpUrl], database, user: 'admin', password: adminPassword });
+async function next({ httpUrl }: ServerProcess, options: ChangeOptions, user = 'admin'): Promise<ChangedTransaction> {
+  await using db = await connect({ nodes: [httpUrl], database, user, password: adminPassword });
   let last: string | undefined;
   for await (const transaction of db.changes({ ...options, processed: () => last })) {
     last = transaction.token;
@@ -19,8 +20,8 @@ async function next({ httpUrl }: ServerProcess, options: ChangeOptions): Promise
   assert.fail('the stream has ended');
 }
 
-async function nextId(server: ServerProcess, options: ChangeOptions): Promise<unknown> {
-  return (await next(server, options)).changes[0]?.after?.['id'];
+async function nextId(server: ServerProcess, options: ChangeOptions, user?: string): Promise<unknown> {
+  return (await next(server, options, user)).changes.at(-1)?.after?.['id'];
 }
 
 // These releases have change streams, but do not record which consumers keep a copy.
@@ -54,3 +55,22 @@ for (const release of releases.slice(1, 3)) {
     assert.equal(await nextId(again, { consumer: 'search', rows: true }), 3);
   });
 }
+
+test('a consumer continues with a grant whose time the latest release has not recorded', {
+  skip: releaseMissing,
+}, async (t) => {
+  const fixture = new ServerFixture(t);
+  const command = unpackRelease(path.join(fixture.root, 'release'), latestRelease);
+  const earlier = await fixture.startWith('one', { command });
+  await earlier.execute(database, 'CREATE TABLE job (id INTEGER PRIMARY KEY)', 'INSERT INTO job VALUES (1)');
+  const { run } = await loggedIn(fixture.root, earlier.port, adminPassword);
+  await run(['user', 'create', 'mailer', `--new-password=${adminPassword}`]);
+  await run(['user', 'grant', 'mailer', 'write', database]);
+  assert.equal(await nextId(earlier, { consumer: 'mail', rows: true }, 'mailer'), 1);
+  await earlier.execute(database, 'INSERT INTO job VALUES (2)');
+  await earlier.stop();
+
+  const upgraded = await fixture.start('one');
+  assert.equal(await nextId(upgraded, { consumer: 'mail' }, 'mailer'), 2);
+  await assert.rejects(next(upgraded, { after: 'q1-0-0' }, 'mailer'), { code: 'PERMISSION_DENIED' });
+});
