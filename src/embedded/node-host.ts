@@ -488,7 +488,8 @@ function healthOf(node: Node, ofFiles: readonly HealthProblem[]): Health {
   const problems = found.flatMap(({ code, text: message, hint, database }) =>
     code === undefined ? [] : [{ code, message, hint, database }],
   );
-  const isHealthy = found.every(({ code, isTolerated }) => code === undefined || isTolerated);
+  const lacksBackup = ofFiles.some(({ code }) => code === 'BACKUP_UNAVAILABLE');
+  const isHealthy = !lacksBackup && found.every(({ code, isTolerated }) => code === undefined || isTolerated);
   const warnings = extensionProblems({ missingExtension: missingExtension() }).map(({ text: message, hint }) => ({
     message,
     hint,

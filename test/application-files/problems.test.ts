@@ -42,6 +42,7 @@ test('a backup that the running node does not make is reported', async (t) => {
   const db = new Database(place.file('data/app.db'));
   place.file('data/app.db', { 'backup-to': place.backupUrl });
   await assertReported(place, /is not backed up as backup-to says/);
+  assert.equal(db.health().isHealthy, false);
   db.close();
 });
 

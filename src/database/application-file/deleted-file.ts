@@ -9,7 +9,7 @@ import { removeDatabaseFile } from '../../sqlite/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
 import { contentPath, readSettings } from '../database-files.ts';
 import { readRecord } from './checkpoint-record.ts';
-import { isChanged } from './file-inspection.ts';
+import { isChanged } from './closed-file.ts';
 import { linkedFile } from './file-link.ts';
 
 /**

@@ -1,11 +1,9 @@
 /** Decides whether an application file is still the result of its log (I4). DESIGN.md has the cases and their reasons. */
 import path from 'node:path';
 import { QuorateError } from '../../errors/interface.ts';
-import { TransactionLog } from '../../log/interface.ts';
-import { type FileState, fileState, nodeFileSystem as files, machine, refusesWrites } from '../../runtime/interface.ts';
+import type { TransactionLog } from '../../log/interface.ts';
+import { type FileState, fileState, nodeFileSystem as files, machine } from '../../runtime/interface.ts';
 import { type AppliedPosition, positionInFile, positionWithoutWal, WalObserver } from '../../sqlite/interface.ts';
-import type { DatabaseContext } from '../database-context.ts';
-import { logPath } from '../database-files.ts';
 import { type CheckpointRecord, hashOf, hasRecordedState, isUntouched, readRecord } from './checkpoint-record.ts';
 
 /** What another program has done to a file. While the writer has it open, it can be `moved` (deleted, renamed or replaced), or lose its WAL. */
@@ -47,34 +45,6 @@ export function inspectFile(inspected: InspectedFile): FileChange | undefined {
     return changeAt(typeof position === 'string' ? undefined : position, evidence);
   }
   return files.fileSizeSync(`${file}-wal`) === 0 ? inspectWithoutWal(evidence) : inspectWithWal(evidence);
-}
-
-/** Like `inspectFile`, for a closed database. */
-export function isChanged(
-  context: DatabaseContext,
-  { file, contentDirectory }: Pick<InspectedFile, 'file' | 'contentDirectory'>,
-): boolean {
-  if (isUntouched(contentDirectory, file)) {
-    return false;
-  }
-  try {
-    using log = openLogOf(context, contentDirectory);
-    return inspectFile({ file, contentDirectory, log }) !== undefined;
-  } catch (error) {
-    // The writer inspects the file again when the disk accepts writes.
-    if (refusesWrites(error)) {
-      return false;
-    }
-    throw error;
-  }
-}
-
-/** Opens the log of a closed database, if it has one. */
-export function openLogOf({ runtime, limits }: DatabaseContext, contentDirectory: string): TransactionLog | undefined {
-  const directory = logPath(contentDirectory);
-  return TransactionLog.exists(runtime.files, directory)
-    ? TransactionLog.open(runtime.files, directory, { segmentSizeBytes: limits.logSegmentBytes }).log
-    : undefined;
 }
 
 interface Evidence extends InspectedFile {

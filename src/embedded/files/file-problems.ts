@@ -41,7 +41,7 @@ export function changedCopyProblem(database: string, file: string): HealthProble
 
 export function ignoredBackupProblem(database: string, file: string): HealthProblem {
   return {
-    code: 'INVALID_ARGUMENT',
+    code: 'BACKUP_UNAVAILABLE',
     database,
     message: `${file} is not backed up as backup-to says, because a process without that setting runs its node`,
     hint: 'Give all processes the same settings, and restart the one that started first.',
