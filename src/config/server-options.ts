@@ -30,7 +30,7 @@ export const nodeOptions = defineOptions('Node', {
   ),
   adminPassword: option.string(
     { secret: true },
-    'Password of the user admin, set at the first start and whenever this value changes. Without it, one is generated and written to the file initial-admin-password in the data folder.',
+    'Password of the user admin, set at the first start and whenever this value changes. Without it, one is generated and written to the file initial-admin-password in the data directory.',
   ),
   logLevel: option.choice(
     { choices: ['debug', 'info', 'warn', 'error', 'silent'], default: 'info' },
