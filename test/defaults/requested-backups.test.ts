@@ -2,9 +2,11 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { Quorate } from '../../src/embedded/interface.ts';
+import { Database, insert, Workplace } from '../application-files/workplace.ts';
 import { createItems, GroupFixture } from '../failover/group-fixture.ts';
 import { command } from '../replica-commands.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess, shows } from '../server-process.ts';
@@ -90,6 +92,27 @@ test('a replica in the library is backed up, and a new disk does not make a prim
   await runWithNewDisk(async (node) => {
     assert.equal((await (await node.database('shop')).all('SELECT * FROM items')).length, 2);
   });
+});
+
+test('an application file that is a replica is backed up', async (t) => {
+  const primary = await new ServerFixture(t).start('primary');
+  await primary.execute('defaultdb', ...insert('first').split('; '));
+  const place = new Workplace(t);
+  const replica = new Database(
+    place.file('app.db', {
+      'backup-to': place.backupUrl,
+      'replication-primary-host': '127.0.0.1',
+      'replication-primary-port': primary.port,
+      'replication-primary-database': 'defaultdb',
+      'replication-primary-username': 'admin',
+      'replication-primary-password': adminPassword,
+    }),
+  );
+  replica.exec("INSERT INTO note VALUES ('second')");
+  assert.deepEqual(replica.health().problems, []);
+  replica.close();
+  using restored = new DatabaseSync(await place.restore(), { readOnly: true });
+  assert.equal(restored.prepare('SELECT * FROM note').all().length, 2);
 });
 
 test('a program whose backup location refuses its uploads is unhealthy', async (t) => {

@@ -28,10 +28,12 @@ export function backupUse(
     return 'unknown';
   }
   const isSame = copy !== undefined && hexDatabaseId(copy) === databaseId;
-  if (isSame && !copy.specification.isInGroup && (copy.specification.isOriginal || copy.backup.targets.length > 0)) {
+  // The location of a replica's node may be that of its primary, which decides about the backups there.
+  const hasOwnBackup = copy?.specification.isOriginal === true || (copy?.settings?.backupTo?.length ?? 0) > 0;
+  if (isSame && !copy.specification.isInGroup && hasOwnBackup) {
     return 'used';
   }
   // A replica does not know whether its original still exists, or has another id by now.
-  const onlyFollows = copy?.specification.isOriginal === false && copy.backup.targets.length === 0;
+  const onlyFollows = copy !== undefined && !hasOwnBackup;
   return (isSame || onlyFollows || mayBeElsewhere) && !isDeleted ? 'unknown' : 'unused';
 }
