@@ -43,6 +43,7 @@ import {
   shouldPromote,
   surplusMember,
 } from './member-seats.ts';
+import { continueWithData, isConfigurationError } from './only-member.ts';
 import { newClusterToken, setDataAside } from './restored-data.ts';
 
 /** A member of the managed etcd with its health. */
@@ -88,13 +89,7 @@ const minSurplusRounds = 3;
 const vacancyRetryMs = 60_000;
 
 /**
- * Flags that make a member the only one. After a kill, its store can have writes that its log has not marked as committed, and a forced
- * restart drops those from the log only. New members that replay this log would diverge for good. So the member takes Raft snapshots
- * meanwhile, after which new members get a copy of its store instead.
- */
-const forcedRestartFlags = ['--force-new-cluster', '--snapshot-count=1'];
-/**
- * With `forcedRestartFlags`, a Raft snapshot follows at least every second write. After this many writes, a snapshot includes the first.
+ * With the flags of a forced start (`only-member.ts`), a Raft snapshot follows at least every second write. After this many writes, a snapshot includes the first.
  */
 const writesUntilSnapshot = 3;
 
@@ -231,7 +226,9 @@ export class ManagedEtcd implements AsyncDisposable {
     await requireNoMajority(options, [...(file.content?.members ?? []), ...hosts], runtime);
     const problem =
       hasData(directory, runtime) && !file.content?.removed
-        ? await ManagedEtcd.#continueWithData(options, file, runtime)
+        ? await continueWithData(options, file, runtime, (flags) =>
+            ManagedEtcd.#runUntilOnlyMember(options, file, runtime, flags),
+          )
         : dataMissingError(directory);
     if (problem !== undefined) {
       runtime.files.makeDirectorySync(directory);
@@ -241,38 +238,6 @@ export class ManagedEtcd implements AsyncDisposable {
       await ManagedEtcd.#runUntilOnlyMember(options, file, runtime);
     }
     return problem;
-  }
-
-  /**
-   * Makes the member the only one by a forced start, or else by restoring its data. etcd cannot force a learner, nor a member whose log is
-   * damaged or behind its data, as after a power failure. Returns why neither has worked.
-   */
-  static async #continueWithData(
-    options: ManagedEtcdOptions,
-    file: MemberFile,
-    runtime: Runtime,
-  ): Promise<QuorateError | undefined> {
-    const { directory, name } = options;
-    const start = async (flags: string[]) => {
-      file.write({ members: [] });
-      await ManagedEtcd.#runUntilOnlyMember(options, file, runtime, flags);
-    };
-    const isLearner = file.content?.members.some((member) => member.name === name && member.learner);
-    if (!isLearner && (await dataProblemOf(start(forcedRestartFlags))) === undefined) {
-      return undefined;
-    }
-    const folder = dataFolder(directory);
-    const member = { name, peerUrl: urlOf(options.host, options.peerPort) };
-    const restoreProblem = await dataProblemOf(programOf(options).restoreData(folder, member, runtime));
-    if (restoreProblem !== undefined) {
-      return restoreProblem;
-    }
-    const startProblem = await dataProblemOf(start([]));
-    if (startProblem !== undefined) {
-      // Otherwise this copy would replace the original data that the restore has set aside.
-      runtime.files.removeSync(folder);
-    }
-    return startProblem;
   }
 
   /** Runs the member until it is the healthy leader of itself alone. */
@@ -987,25 +952,6 @@ function prepareMemberFolder({ directory, begin }: ManagedEtcdOptions, file: Mem
 /** Whether etcd has data in a folder. If so, it ignores the flags that say how to found or join a cluster. */
 function hasData(directory: string, { files }: Runtime): boolean {
   return files.listSync(path.join(dataFolder(directory), 'member', 'wal')).some((name) => name.endsWith('.wal'));
-}
-
-/** Whether an error is a mistake in the configuration, which somebody has to correct before etcd can run. */
-function isConfigurationError({ code }: QuorateError): boolean {
-  return code === 'ADDRESS_IN_USE' || code === 'INVALID_ARGUMENT';
-}
-
-/** Why a step of a recovery has failed, if the data can be the cause. Other failures are thrown, because they are no reason to give it up. */
-async function dataProblemOf(step: Promise<void>): Promise<QuorateError | undefined> {
-  try {
-    await step;
-    return undefined;
-  } catch (thrown) {
-    const problem = asQuorateError(thrown);
-    if (isConfigurationError(problem) || problem.code === 'DISK_FULL') {
-      throw problem;
-    }
-    return problem;
-  }
 }
 
 function unavailableError(what: string, cause: EtcdError | undefined): QuorateError {
