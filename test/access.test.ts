@@ -77,7 +77,7 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Admin/Digest': onGhost(reads),
   '/quorate.v1.Admin/Outcome': onGhost(reads),
   '/quorate.v1.Admin/Settings': forRoot('ok'),
-  '/quorate.v1.Admin/DiscardCopies': forRoot('NOT_IN_GROUP'),
+  '/quorate.v1.Admin/DiscardCopies': forRoot('WRONG_ROLE'),
   '/quorate.v1.Admin/ForgetReplica': onGhost(owners),
   // This server has no backups.
   '/quorate.v1.Backups/List': forRoot(badRequest),

@@ -3,8 +3,8 @@
  *   export ADMIN_PASSWORD=$(openssl rand -hex 16) REPLICA_PASSWORD=$(openssl rand -hex 16)
  *   node notes.ts &
  *   PORT=3002 node notes.ts &
- *   echo $ADMIN_PASSWORD | npx quorate login admin
- *   echo $REPLICA_PASSWORD | npx quorate user create replica --grant admin:notes
+ *   echo $ADMIN_PASSWORD | npx --no quorate login admin
+ *   echo $REPLICA_PASSWORD | npx --no quorate user create replica --grant admin:notes
  *   ADMIN_PASSWORD= PORT=3001 DIRECTORY=./replica PRIMARY_PORT=3322 node notes.ts
  */
 import process from 'node:process';

@@ -18,7 +18,7 @@ test('the databases of a node are listed again only when one was added, removed,
   assert.deepEqual(databases, [
     { database: 'shop', state: 'open', databaseId: shop.databaseId, path: shop.replicationPath },
   ]);
-  assert.deepEqual(list([shop], digest), { nodeId: 'one', databases: [], digest });
+  assert.deepEqual(list([shop], digest), { nodeId: 'one', databases: [], deletedIds: [], digest });
   // Databases close and open all the time.
   assert.deepEqual(list([{ ...shop, state: 'idle' }], digest).databases, []);
   const changes: DatabaseSummary[][] = [
