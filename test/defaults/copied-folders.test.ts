@@ -86,3 +86,14 @@ test('a copy of a server neither continues nor deletes the backups of the origin
   await live.execute(database, "INSERT INTO items VALUES (1, 'real')");
   await command(live, 'backup', 'status', '--wait');
 });
+
+test('a copy on a new volume is recognized although it has the inode number of the original', async (t) => {
+  const place = new Workplace(t);
+  await write(place, 'live', 'a');
+  copy(place, 'live', 'staging');
+  const recordPath = place.file('staging/app.db-quorate/backup-owner.json');
+  const record = JSON.parse(fs.readFileSync(recordPath, 'utf8'));
+  record.folder.inode = String(fs.statSync(place.file('staging/app.db-quorate/databases'), { bigint: true }).ino);
+  fs.writeFileSync(recordPath, JSON.stringify(record));
+  assert.match((await write(place, 'staging', 'test')).stderr, refusal);
+});

@@ -82,7 +82,9 @@ export class FolderOwner {
         hint: `Give the copy another backup-to. If it replaces the original, which will not run again, delete ${this.#options.directory.backupOwnerPath} and restart.`,
       });
     }
-    this.#record = { ...this.#record, stores: [...this.#record.stores, store.name].slice(-maxStores) };
+    // The time of creation is known only once a folder has changed, which a new one had not when it was opened.
+    const folder = folderIdentity(this.#options.directory.databasesPath) ?? this.#record.folder;
+    this.#record = { ...this.#record, folder, stores: [...this.#record.stores, store.name].slice(-maxStores) };
     this.#file.write(this.#record);
     return undefined;
   }
