@@ -78,3 +78,12 @@ test('a deletion on either of two instances removes the file of the other', asyn
     assert.equal(await apps[other].run(notesOf(file)), '');
   }
 });
+
+test('a disk that returns with a deleted file leaves the next user of its name alone', async (t) => {
+  const { place, start } = instances(t);
+  const away = start('away');
+  await away.run(`${write('ada.db', 'first')} process.exit()`);
+  fs.rmSync(place.file('away/ada.db'));
+  await start('other').run(`${notesOf('ada.db')}; fs.rmSync('ada.db'); ${write('ada.db', 'second')} process.exit()`);
+  assert.equal(await away.run(notesOf('ada.db')), 'second');
+});

@@ -7,9 +7,9 @@ import { QuorateError } from '../../errors/interface.ts';
 import { fileState, isCreatedSince } from '../../runtime/interface.ts';
 import { removeDatabaseFile } from '../../sqlite/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
-import { contentPath, readSettings } from '../database-files.ts';
+import { contentPath, readSettings, setContentAside } from '../database-files.ts';
 import { readRecord } from './checkpoint-record.ts';
-import { isChanged } from './closed-file.ts';
+import { isChanged, openLogOf } from './closed-file.ts';
 import { linkedFile } from './file-link.ts';
 
 /**
@@ -26,6 +26,22 @@ export function seemsDeleted(context: Pick<DatabaseContext, 'runtime' | 'directo
   const contentDirectory = currentContent(context);
   const file = linkedFile(contentDirectory);
   return file !== undefined && wasDeleted(contentDirectory, file);
+}
+
+/**
+ * Sets a closed copy aside if its name belongs to another database by now, which is then copied in its place.
+ * @param currentId the id of the database that has the name, in hexadecimal
+ * @throws QuorateError IO_ERROR, DISK_FULL
+ */
+export function setAsideIfSucceeded(context: DatabaseContext, currentId: string): void {
+  if ((idInLog(context) ?? currentId) !== currentId) {
+    setContentAside(context);
+  }
+}
+
+function idInLog(context: DatabaseContext): string | undefined {
+  using log = openLogOf(context, currentContent(context));
+  return log && Buffer.from(log.databaseId).toString('hex');
 }
 
 /** The error with which such a database refuses to open, until the node has deleted it. */

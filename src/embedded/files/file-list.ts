@@ -1,3 +1,4 @@
+import { setAsideIfSucceeded } from '../../database/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import {
   defaultDatabaseName,
@@ -140,7 +141,14 @@ export class FileList {
     }
     // Only the open of a closed database can tell a deletion from the installation of a snapshot.
     await managed.replaceContent(async () => {}).catch(() => {});
-    if (managed.failure?.code === 'FILE_CHANGED' && managed.seemsFileDeleted) {
+    const isDeleted = (): boolean => managed.failure?.code === 'FILE_CHANGED' && managed.seemsFileDeleted;
+    if (!isDeleted()) {
+      return;
+    }
+    // While this instance was away, another one may have given the name to its next user.
+    const { config } = await node.requireGroups().storeOf(name).read();
+    await managed.replaceContent(async (_closed, context) => config && setAsideIfSucceeded(context, config.databaseId));
+    if (isDeleted()) {
       await deleteEverywhere({ node }, name);
       await this.#mark(name, { isDeleted: true });
     }
