@@ -5,6 +5,7 @@ import { contains } from './committed-log.ts';
 import type { UploadedLog } from './log-uploader.ts';
 import type { StoredSnapshot } from './objects.ts';
 import { RetentionClock } from './retention-clock.ts';
+import { retentionStartMs } from './retention-start.ts';
 import { newSnapshotId, uploadSnapshot } from './snapshot-upload.ts';
 import { limitsOf } from './store-limits.ts';
 import type { BackupUploaderOptions } from './types.ts';
@@ -38,6 +39,7 @@ interface BackupUpkeepOptions
     | 'origin'
     | 'isLogAudited'
     | 'isReplica'
+    | 'mayShareTarget'
     | 'acks'
   > {
   /** Ends the work. */
@@ -180,11 +182,11 @@ export class BackupUpkeep implements AsyncDisposable {
     const finished = this.#isAhead(log) ? undefined : this.#finished;
     const isUsable = finished !== undefined && (await this.#isUsable(finished, chain));
     const nowMs = runtime.clock.nowMs();
-    const { retentionMs, snapshotIntervalMs } = settings;
+    const { snapshotIntervalMs } = settings;
     const snapshot = isUsable ? { ...finished.snapshot, seq: log.seq } : undefined;
     const serverId = this.#options.serverId?.();
     const isLogAudited = this.#options.isLogAudited?.();
-    const sinceMs = this.#clock.cutoffMs(retentionMs, store.clockMs);
+    const sinceMs = retentionStartMs(chain, this.#clock, this.#options);
     const isReplica = this.#options.isReplica?.();
     const keepsFences = this.#options.acks !== undefined;
     const origin = this.#options.origin?.();

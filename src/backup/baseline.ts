@@ -15,6 +15,7 @@ import { folderFor, newestManifest } from './backup-folder.ts';
 import { contains, continuationOf } from './committed-log.ts';
 import { baselineSuffix, isBaseline, type Manifest, type StoredSnapshot } from './objects.ts';
 import { RetentionClock } from './retention-clock.ts';
+import { retentionStartMs } from './retention-start.ts';
 import { newSnapshotId, uploadSnapshot } from './snapshot-upload.ts';
 import { limitsOf } from './store-limits.ts';
 import type { BackupAccess } from './types.ts';
@@ -109,8 +110,8 @@ async function publish(
     }
     using _share = await limitsOf(store).log.acquire(maxMergedBytes, signal);
     const nowMs = runtime.clock.nowMs();
-    const { retentionMs, snapshotIntervalMs } = settings;
-    const sinceMs = retentionClock.cutoffMs(retentionMs, store.clockMs);
+    const { snapshotIntervalMs } = settings;
+    const sinceMs = retentionStartMs(chain, retentionClock, options);
     const serverId = options.serverId?.();
     const isReplica = options.isReplica?.();
     const origin = options.origin?.();

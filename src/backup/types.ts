@@ -98,6 +98,8 @@ export interface BackupUploaderOptions {
   readonly origin?: (() => Origin | undefined) | undefined;
   /** Whether this is a replica outside a group; see `Manifest.isOfReplica`. Default: no. */
   readonly isReplica?: (() => boolean) | undefined;
+  /** Whether this is such a replica, and has the target from its node, so that it may be the target of its primary. Default: no. */
+  readonly mayShareTarget?: (() => boolean) | undefined;
   /**
    * Whether the primary checks that its log has all changes, which earlier versions do not. A backup that begins otherwise needs a
    * baseline snapshot later. Default: yes.

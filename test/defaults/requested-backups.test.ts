@@ -5,7 +5,9 @@ import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
+import { BackupReader, DeletionRecords, openObjectStore } from '../../src/backup/interface.ts';
 import { Quorate } from '../../src/embedded/interface.ts';
+import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { Database, insert, Workplace } from '../application-files/workplace.ts';
 import { createItems, GroupFixture } from '../failover/group-fixture.ts';
 import { command } from '../replica-commands.ts';
@@ -65,6 +67,47 @@ test('the backup that a follower has made expires after the deletion of its data
   await succeed(fixture, replica, 'backup', 'status', 'shop', '--wait');
   await (await primary.client()).deleteDatabase('shop');
   await until('the backup has expired', () => !existsSync(folder));
+});
+
+/** Starts a primary, and then a follower with the same location and a retention of one second. */
+async function startSharingPair(fixture: ServerFixture): Promise<{ primary: ServerProcess; replica: ServerProcess }> {
+  const backup = [`--backup-to=${urlIn(fixture, 'backups')}`, '--backup-interval=10ms'];
+  const primary = await fixture.start('primary', ...backup);
+  await createShop(primary);
+  await succeed(fixture, primary, 'backup', 'status', '--wait');
+  const hasty = ['--backup-retention=1s', '--backup-snapshot-interval=1s', '--replication-discovery-interval=50ms'];
+  const replica = await fixture.start('replica', ...follow(primary, ...backup, ...hasty));
+  await until('the replica has the database', () => existsSync(path.join(replica.directory, 'databases', 'shop')));
+  await replica.until('shop', shows(await primary.execute('shop', addItem)));
+  return { primary, replica };
+}
+
+test('a follower that shares the location of its primary leaves the expiry of a deleted database to it', async (t) => {
+  const fixture = new ServerFixture(t);
+  const { primary, replica } = await startSharingPair(fixture);
+  await (await primary.client()).deleteDatabase('shop');
+  await until('the follower has deleted it', () => replica.log.includes('deleted on the followed server'));
+  await using store = await openObjectStore(urlIn(fixture, 'backups'), createNodeRuntime());
+  const records = await new DeletionRecords(store, {}).list();
+  assert.deepEqual(
+    records.map(({ deletedAtMs, expiresAtMs }) => (expiresAtMs - deletedAtMs) / 86_400_000),
+    [30],
+  );
+});
+
+test('a follower that shares the location of its primary does not shorten the history there', async (t) => {
+  const fixture = new ServerFixture(t);
+  const { primary } = await startSharingPair(fixture);
+  await using store = await openObjectStore(urlIn(fixture, 'backups'), createNodeRuntime());
+  const snapshotIds = async (): Promise<string[]> =>
+    (await BackupReader.open(store, 'shop')).content.snapshots.map(({ id }) => id);
+  const [oldest] = await snapshotIds();
+  const seen = new Set<string | undefined>();
+  await until('the follower has added several snapshots', async () => {
+    await primary.execute('shop', addItem);
+    return seen.add((await snapshotIds()).at(-1)).size > 4;
+  });
+  assert.equal((await snapshotIds())[0], oldest);
 });
 
 test('a replica in the library is backed up, and a new disk does not make a primary of it', async (t) => {

@@ -5,7 +5,13 @@
  * The deletion is recorded beside the backup, so any node that uses that location completes it. Each step can be repeated.
  */
 import * as v from 'valibot';
-import { type BackupId, type Deletion, DeletionRecords, deletionSchema } from '../../../backup/interface.ts';
+import {
+  type BackupId,
+  BackupReader,
+  type Deletion,
+  DeletionRecords,
+  deletionSchema,
+} from '../../../backup/interface.ts';
 import type { GroupStore } from '../../../cluster/interface.ts';
 import { asQuorateError } from '../../../errors/interface.ts';
 import { answerInTime, OptionalFile, Schedule } from '../../../runtime/interface.ts';
@@ -28,8 +34,8 @@ const clockStepMs = 3_600_000;
 const maxRemembered = 10_000;
 
 const stateSchema = v.object({
-  /** Records that their targets may lack. */
-  unsent: v.array(v.object({ target: v.string(), deletion: deletionSchema })),
+  /** Records that their targets may lack. That of a replica is only for a backup that no primary has written. */
+  unsent: v.array(v.object({ target: v.string(), deletion: deletionSchema, isOfReplica: v.optional(v.boolean()) })),
   /** Targets with records of this node. Those of single databases would otherwise be forgotten with them. */
   targets: v.array(v.string()),
 });
@@ -103,7 +109,7 @@ export class BackupExpiry implements Disposable {
       const deletedAtMs = Math.ceil(runtime.clock.nowMs());
       const expiresAtMs = Math.ceil(deletedAtMs + retentionMs);
       const deletion = { database, databaseId, deletedAtMs, expiresAtMs, end: readEnd?.() };
-      const records = targets.map((target) => ({ target, deletion }));
+      const records = targets.map((target) => ({ target, deletion, isOfReplica: isOfUpstream }));
       this.#save({ unsent: [...this.#state.unsent, ...records] });
       const sending = Promise.all(records.map((record) => this.#send(record)));
       await answerInTime(runtime.timers, recordTimeoutMs, 'recording the deletion', sending).catch((error: unknown) =>
@@ -151,9 +157,19 @@ export class BackupExpiry implements Disposable {
     }
   }
 
+  /** A replica may share the location of its primary, which records the deletion itself, with its own retention. */
+  async #isLeftToPrimary({ target, deletion, isOfReplica }: State['unsent'][number]): Promise<boolean> {
+    if (isOfReplica !== true) {
+      return false;
+    }
+    const { targetStores, seal } = this.#options.backups;
+    const options = { ...seal, databaseId: deletion.databaseId, signal: this.#schedule.signal };
+    return !(await BackupReader.open(await targetStores.open(target), deletion.database, options)).isOfReplica;
+  }
+
   async #send(record: State['unsent'][number]): Promise<void> {
     const { targetStores, seal } = this.#options.backups;
-    if (!(await this.#isForeign(record.target))) {
+    if (!(await this.#isForeign(record.target)) && !(await this.#isLeftToPrimary(record))) {
       const store = await targetStores.open(record.target);
       await new DeletionRecords(store, seal, this.#schedule.signal).add(byClockOfStore(record.deletion, store.clockMs));
     }

@@ -127,6 +127,7 @@ export class NodeBackups implements AsyncDisposable {
     // When the node closes, `systemdb` can close before the last upload of another database.
     const earlierServerId = this.serverId;
     const serverId = () => this.serverId ?? earlierServerId;
+    const isReplica = (): boolean => database.settings.role === 'replica' && database.settings.group === undefined;
     return {
       database: database.name,
       source: database.source,
@@ -137,7 +138,8 @@ export class NodeBackups implements AsyncDisposable {
       runtime,
       serverId,
       origin: () => readOrigin({ runtime, directory: database.directory }, database.databaseId),
-      isReplica: () => database.settings.role === 'replica' && database.settings.group === undefined,
+      isReplica,
+      mayShareTarget: () => isReplica() && database.settings.backupTo === undefined,
       settings: this.#settings,
       retentionClock: this.retentionClock,
     };
