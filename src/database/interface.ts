@@ -4,7 +4,7 @@
  */
 
 export { decodePosition, encodePosition, type Position } from '../position/interface.ts';
-export { removeFileUnderRoot, seemsDeleted, setAsideIfSucceeded } from './application-file/deleted-file.ts';
+export { hasOtherId, removeFileUnderRoot, seemsDeleted } from './application-file/deleted-file.ts';
 export { changedCopyHint } from './application-file/file-inspection.ts';
 export { type BackupRelation, type EndedLog, Lineage } from './application-file/lineage.ts';
 export { checkOtherNames } from './application-file/other-users.ts';

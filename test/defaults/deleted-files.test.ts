@@ -87,3 +87,15 @@ test('a disk that returns with a deleted file leaves the next user of its name a
   await start('other').run(`${notesOf('ada.db')}; fs.rmSync('ada.db'); ${write('ada.db', 'second')} process.exit()`);
   assert.equal(await away.run(notesOf('ada.db')), 'second');
 });
+
+test('a file that is deleted on a stopped disk ends its database, unless another instance has taken over', async (t) => {
+  const { place, start } = instances(t);
+  const away = start('away');
+  await away.run(`${write('ada.db', 'first')} ${write('bob.db', 'first')} process.exit()`);
+  fs.rmSync(place.file('away/bob.db'));
+  assert.equal(await away.run(notesOf('bob.db')), '');
+  await away.run('process.exit()');
+  fs.rmSync(place.file('away/ada.db'));
+  await start('other').run(`${write('ada.db', 'second')} process.exit()`);
+  assert.equal(await away.run(notesOf('ada.db')), 'first,second');
+});

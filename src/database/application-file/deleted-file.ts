@@ -7,7 +7,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { fileState, isCreatedSince } from '../../runtime/interface.ts';
 import { removeDatabaseFile } from '../../sqlite/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
-import { contentPath, readSettings, setContentAside } from '../database-files.ts';
+import { contentPath, readSettings } from '../database-files.ts';
 import { readRecord } from './checkpoint-record.ts';
 import { isChanged, openLogOf } from './closed-file.ts';
 import { linkedFile } from './file-link.ts';
@@ -23,25 +23,20 @@ export function wasDeleted(contentDirectory: string, file: string): boolean {
 
 /** The same for a database, which may be open. Only a closed one gives a certain answer, because a snapshot replaces the file too. */
 export function seemsDeleted(context: Pick<DatabaseContext, 'runtime' | 'directory'>): boolean {
-  const contentDirectory = currentContent(context);
-  const file = linkedFile(contentDirectory);
-  return file !== undefined && wasDeleted(contentDirectory, file);
-}
-
-/**
- * Sets a closed copy aside if its name belongs to another database by now, which is then copied in its place.
- * @param currentId the id of the database that has the name, in hexadecimal
- * @throws QuorateError IO_ERROR, DISK_FULL
- */
-export function setAsideIfSucceeded(context: DatabaseContext, currentId: string): void {
-  if ((idInLog(context) ?? currentId) !== currentId) {
-    setContentAside(context);
+  try {
+    const contentDirectory = currentContent(context);
+    const file = linkedFile(contentDirectory);
+    return file !== undefined && wasDeleted(contentDirectory, file);
+  } catch {
+    // The open of the database reports a folder that cannot be read, and the other files stay usable.
+    return false;
   }
 }
 
-function idInLog(context: DatabaseContext): string | undefined {
+/** Whether a closed copy belongs to another database than the one with this id, which is in hexadecimal. */
+export function hasOtherId(context: DatabaseContext, databaseId: string): boolean {
   using log = openLogOf(context, currentContent(context));
-  return log && Buffer.from(log.databaseId).toString('hex');
+  return log !== undefined && Buffer.from(log.databaseId).toString('hex') !== databaseId;
 }
 
 /** The error with which such a database refuses to open, until the node has deleted it. */

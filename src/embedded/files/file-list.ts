@@ -1,10 +1,11 @@
-import { setAsideIfSucceeded } from '../../database/interface.ts';
+import { hasOtherId, setContentAside } from '../../database/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import {
   defaultDatabaseName,
   fileListTable,
   type ListedFile,
   listedFiles,
+  type ManagedDatabase,
   type Node,
   placeDatabase,
 } from '../../node/interface.ts';
@@ -28,6 +29,8 @@ export class FileList {
   /** The databases that no round has visited yet. */
   #unvisited: string[] = [];
   readonly #closed = new Set<string>();
+  /** The databases whose files were deleted while this node did not run. */
+  #missingAtStart = new Set<string>();
 
   constructor(node: Node, host: HostHandler) {
     this.#node = node;
@@ -37,6 +40,9 @@ export class FileList {
   /** Reads the list, and waits until a new machine has all its files from the bucket. */
   async load(): Promise<void> {
     const node = this.#node;
+    this.#missingAtStart = new Set(
+      node.applicationFiles.names.filter((name) => node.databases.find(name)?.seemsFileDeleted),
+    );
     await awaitRestored(node, defaultDatabaseName);
     this.#listed = await listedFiles(node);
     const unplaced = [...this.#listed].filter(
@@ -128,15 +134,8 @@ export class FileList {
   async deleteIfFileIsGone(name: string): Promise<void> {
     const node = this.#node;
     const managed = node.databases.find(name);
-    if (
-      managed === undefined ||
-      managed.isInUse ||
-      !managed.specification.isInGroup ||
-      !node.applicationFiles.has(name)
-    ) {
-      return;
-    }
-    if (!managed.seemsFileDeleted) {
+    const isCandidate = node.databases.isInGroup(name) && node.applicationFiles.has(name);
+    if (!isCandidate || managed?.isInUse !== false || !managed.seemsFileDeleted) {
       return;
     }
     // Only the open of a closed database can tell a deletion from the installation of a snapshot.
@@ -145,13 +144,24 @@ export class FileList {
     if (!isDeleted()) {
       return;
     }
-    // While this instance was away, another one may have given the name to its next user.
-    const { config } = await node.requireGroups().storeOf(name).read();
-    await managed.replaceContent(async (_closed, context) => config && setAsideIfSucceeded(context, config.databaseId));
+    await this.#copyAgainIfOutdated(managed);
     if (isDeleted()) {
       await deleteEverywhere({ node }, name);
       await this.#mark(name, { isDeleted: true });
     }
+    this.#missingAtStart.delete(name);
+  }
+
+  /** A disk that returns must not delete what another instance has served meanwhile: the same database, or that of the next user. */
+  async #copyAgainIfOutdated(managed: ManagedDatabase): Promise<void> {
+    const { name } = managed;
+    const { config, leader } = await this.#node.requireGroups().storeOf(name).read();
+    const isTakenOver = this.#missingAtStart.has(name) && leader?.nodeId !== this.#node.identity.nodeId;
+    await managed.replaceContent(async (_closed, context) => {
+      if (config !== undefined && (isTakenOver || hasOtherId(context, config.databaseId))) {
+        setContentAside(context);
+      }
+    });
   }
 
   /** Unloads and marks those of these databases whose files are gone, and undoes that for files that are back. Logs and backups stay. */
