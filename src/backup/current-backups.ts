@@ -5,6 +5,7 @@ import { databaseIdPattern } from './backup-list.ts';
 import { idOf, supersedes } from './backup-origin.ts';
 import { BackupReader, type ReaderOptions } from './backup-reader.ts';
 import { coversBackup, type Deletion, DeletionRecords, deletionsFolder } from './deletion-record.ts';
+import { readDeparture } from './departure-record.ts';
 import type { ObjectStore } from './types.ts';
 import { type BackupSpan, guessSuperseded, spanOf } from './unrelated-backups.ts';
 
@@ -12,6 +13,8 @@ import { type BackupSpan, guessSuperseded, spanOf } from './unrelated-backups.ts
 export interface CurrentBackup extends BackupSpan {
   /** See `Manifest`. */
   readonly isOfReplica: boolean;
+  /** Set if the database has left this backup behind: where it is backed up instead, which can be nowhere. */
+  readonly movedTo: readonly string[] | undefined;
   /** The ids of this backup and of those that it descends from. */
   readonly ancestry: ReadonlySet<string>;
   /** The backups that it supersedes without descending from them, because somebody has chosen it or an ancestor over them. */
@@ -75,13 +78,22 @@ async function currentAmong(all: readonly BackupReader[], deletions: readonly De
   const guessed = await guessSuperseded(all);
   // A deleted database still supersedes its ancestors, which would otherwise bring it back.
   const isSuperseded = (reader: BackupReader) => guessed.has(reader) || all.some((later) => supersedes(later, reader));
-  return all
-    .filter((reader) => !isDeleted(reader) && !isSuperseded(reader))
-    .map((reader) => ({ ...(spanOf(reader) as BackupSpan), ...relativesOf(reader, all) }))
-    .sort((a, b) => b.toMs - a.toMs);
+  const current = await Array.fromAsync(
+    all.filter((reader) => !isDeleted(reader) && !isSuperseded(reader)),
+    async (reader) => ({
+      ...(spanOf(reader) as BackupSpan),
+      ...relativesOf(reader, all),
+      isOfReplica: reader.isOfReplica,
+      movedTo: await readDeparture(reader),
+    }),
+  );
+  return current.sort((a, b) => b.toMs - a.toMs);
 }
 
-function relativesOf(reader: BackupReader, all: readonly BackupReader[]): Omit<CurrentBackup, keyof BackupSpan> {
+function relativesOf(
+  reader: BackupReader,
+  all: readonly BackupReader[],
+): Pick<CurrentBackup, 'ancestry' | 'displacedIds'> {
   const origins = new Map(all.map((one) => [idOf(one), one.origin]));
   const ancestry = new Set([idOf(reader)]);
   // The loop also visits what it adds.
@@ -90,7 +102,6 @@ function relativesOf(reader: BackupReader, all: readonly BackupReader[]): Omit<C
   }
   const superseded = [...ancestry].flatMap((id) => origins.get(id)?.supersedes ?? []);
   return {
-    isOfReplica: reader.isOfReplica,
     ancestry,
     displacedIds: new Set(superseded.map(({ databaseId }) => databaseId)).difference(ancestry),
   };

@@ -160,6 +160,30 @@ test('a deleted database comes back neither with a start nor with --all, also af
   assert.deepEqual(['all', 'earlier', 'third'].map(hasShop), [false, true, false]);
 });
 
+test('a start refuses a backup that its database has left, and names the new location', async (t) => {
+  const { fixture, start, restoreAll } = servers(t);
+  const other = pathToFileURL(path.join(fixture.root, 'other')).href;
+  const first = await start('first');
+  await createItems(first);
+  await addItem(first, 1);
+  await command(first, 'database', 'update', database, '--backup-to', 'none');
+  await assert.rejects(start('second'), /backup of shop is outdated, because that backup was turned off/);
+  await command(first, 'database', 'update', database, '--backup-to', other);
+  await addItem(first, 2);
+  await first.stop();
+  await assert.rejects(start('second'), /backup of shop is outdated, because that backup has moved to \S+other/);
+
+  await quorate(['restore', database, '--from', other, '--data-dir', path.join(fixture.root, 'second')]);
+  const { exitCode, stderr } = await restoreAll('second');
+  assert.equal(exitCode, 0, stderr);
+  const second = await start('second');
+  assert.equal(await addItem(second, 3), '1,2,3');
+  await command(second, 'database', 'update', database, '--backup-to', 'none');
+  await command(second, 'database', 'update', database, '--backup-to', 'default');
+  await second.stop();
+  assert.equal(await addItem(await start('third'), 4), '1,2,3,4');
+});
+
 test('a new replica restores nothing from the location of its primary', async (t) => {
   const { folder, start } = servers(t);
   const primary = await start('primary');

@@ -7,6 +7,7 @@ const retryInitialMs = 1000;
 const retryMaxMs = {
   'test result': 30_000,
   zones: 30_000,
+  departure: 30_000,
   'baseline snapshot': 30 * 60_000,
   'replacement snapshot': 30 * 60_000,
 } as const;

@@ -10,6 +10,7 @@ import { type Database, toDatabaseFailure, type ZoneRule } from '../../../databa
 import { QuorateError } from '../../../errors/interface.ts';
 import type { AddedSnapshot } from '../../../proto/interface.ts';
 import type { DatabaseSpecification } from '../../basics/settings/specification.ts';
+import { BackupMarks } from './backup-marks.ts';
 import { BackupTasks } from './backup-tasks.ts';
 import { BaselineSnapshots } from './baseline-snapshots.ts';
 import { BucketBackup } from './bucket-backup.ts';
@@ -78,6 +79,7 @@ export class DatabaseBackup {
   #reporter: UploadReporter | undefined;
   /** The backup in the bucket that is the coordinator of the node. */
   readonly bucket: BucketBackup;
+  readonly marks: BackupMarks;
 
   constructor(options: DatabaseBackupOptions) {
     this.#options = options;
@@ -93,6 +95,7 @@ export class DatabaseBackup {
     };
     this.uploadDuty = new UploadDuty(copy, options.node.runtime.clock);
     this.bucket = new BucketBackup(options.node, this);
+    this.marks = new BackupMarks({ node: options.node, accessBackup: this.#accessBackup.bind(this) });
   }
 
   get name(): string {
@@ -190,7 +193,11 @@ export class DatabaseBackup {
   #updateTasks(targets: readonly string[]): void {
     const { database, tasks, baselines } = this.#requireOpenState();
     const isPrimary = database.settings.role === 'primary';
-    tasks.cancelIf(({ kind, target }) => !targets.includes(target) || (kind === 'baseline snapshot' && !isPrimary));
+    tasks.cancelIf(
+      ({ kind, target }) =>
+        (kind !== 'departure' && !targets.includes(target)) || (kind === 'baseline snapshot' && !isPrimary),
+    );
+    this.marks.update(database, targets, tasks);
     for (const target of targets) {
       this.#readTestResult(target);
       if (this.#owesZoneRule(target)) {
@@ -394,7 +401,7 @@ export class DatabaseBackup {
   }
 
   /**
-   * Whether the database must stay open for its backup: transactions or zones are not known to be in it, a baseline snapshot is on its way,
+   * Whether the database must stay open for its backup: transactions, zones or marks are not known to be in it, a baseline snapshot is on its way,
    * or the last test has failed, which only the metrics of open databases show.
    */
   get needsOpenDatabase(): boolean {
@@ -406,7 +413,12 @@ export class DatabaseBackup {
         : state === 'current' && exposureTransactions === 0;
     const needsWork = (status: TestedBackupStatus) => status.lastTest?.failure !== undefined || !isBackedUp(status);
     const owesZones = this.#backupsByTarget.keys().some((target) => this.#owesZoneRule(target));
-    return owesZones || this.#openState?.baselines.needsOpenDatabase === true || this.status().some(needsWork);
+    return (
+      owesZones ||
+      this.marks.isOwing ||
+      this.#openState?.baselines.needsOpenDatabase === true ||
+      this.status().some(needsWork)
+    );
   }
 
   /**

@@ -435,6 +435,7 @@ export class DatabaseCatalog {
     if (backupTo !== undefined) {
       await this.#services.backups.validateTargets(backupTo);
       await this.changeSettings(name, (_name, current) => ({ ...current, backupTo: parseBackupSetting(backupTo) }));
+      await this.get(name).backup.marks.settle();
       if (Object.values(otherChanges).every((value) => value === undefined)) {
         return this.get(name);
       }

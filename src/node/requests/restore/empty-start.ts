@@ -121,8 +121,32 @@ async function chooseOne(node: Node, name: string, { signal, checkOwner }: Empty
   return choice;
 }
 
-/** @throws QuorateError BACKUP_CONFLICT if there are several */
+/** @throws QuorateError BACKUP_CONFLICT if the database has gone on without this backup */
+function refuseLeftBehind(directory: string, name: string, { movedTo }: CurrentBackup): void {
+  if (movedTo === undefined) {
+    return;
+  }
+  const restore = (what: string, from: string) =>
+    `quorate restore ${what} --from ${from} --data-dir ${shellWord(directory)}`;
+  const [location] = movedTo;
+  const change = location === undefined ? 'was turned off' : `has moved to ${movedTo.join(', ')}`;
+  throw new QuorateError(
+    'BACKUP_CONFLICT',
+    `this node has no data, and its backup of ${name} is outdated, because that backup ${change}`,
+    {
+      hint:
+        location === undefined
+          ? `To accept the outdated state, run ${restore('--all', 'URL')}`
+          : `Run ${restore(name, shellWord(location))}, then ${restore('--all', 'URL')} with the location of this node.`,
+    },
+  );
+}
+
+/** @throws QuorateError BACKUP_CONFLICT if there are several, and as `refuseLeftBehind` does */
 function onlyBackup({ options }: Node, name: string, backups: readonly CurrentBackup[]): CurrentBackup | undefined {
+  for (const backup of backups) {
+    refuseLeftBehind(options.directory, name, backup);
+  }
   if (backups.length <= 1) {
     return backups[0];
   }
