@@ -157,6 +157,21 @@ test('an upstream that is put back to an earlier state makes its followers keep 
   assert.deepEqual(await repaired.query('billing', 'SELECT name FROM items'), [['billing']]);
 });
 
+test('a server that deletes a mere replica makes its followers keep their copies', async (t) => {
+  const fixture = new ServerFixture(t);
+  const primary = await fixture.start('primary');
+  await create(primary, 'billing');
+  const replica = await fixture.start('replica', ...follow(primary, eager));
+  const leaf = await fixture.start('leaf', ...follow(replica, eager));
+  await untilNames(leaf, ['billing']);
+  await untilEqual(primary, leaf, 'billing');
+  // The replica would be created again while the primary answers.
+  await primary.stop();
+  await (await replica.client()).deleteDatabase('billing');
+  await untilNames(leaf, []);
+  assert.equal(readdirSync(path.join(fixture.root, 'leaf', 'released')).length, 1);
+});
+
 test('what people made, promoted or turned elsewhere on a follower is left alone and named', async (t) => {
   const fixture = new ServerFixture(t);
   const primary = await fixture.start('primary');

@@ -7,8 +7,8 @@ const maxRemembered = 10_000;
 const idsSchema = v.array(v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/)));
 
 /**
- * The ids of the databases that were deleted on this node. A server that follows it deletes only these, and keeps the files of others that
- * are missing. A lost record therefore costs only disk space.
+ * The ids of the databases that have left this node because their originals were deleted. A server that follows it deletes only these, and
+ * keeps the files of others that are missing. A lost record therefore costs only disk space.
  */
 export class DeletedDatabases {
   readonly #file: OptionalFile<readonly string[]>;

@@ -520,6 +520,11 @@ export class DatabaseCatalog {
     await this.#remove(name, { check });
   }
 
+  /** Like `delete`, for a replica whose upstream has a record of the deletion. The followers of this node then delete theirs. */
+  async deleteWithUpstream(name: string, check?: (database: ManagedDatabase) => void): Promise<void> {
+    await this.#remove(name, { check, isDeletedByUpstream: true });
+  }
+
   /** Like `delete`, for a copy of a database that its group has deleted. The next open would adopt its file again, so that goes too. */
   async deleteWithFile(name: string): Promise<void> {
     await this.#remove(name, { isDeletedByGroup: true });
@@ -539,10 +544,13 @@ export class DatabaseCatalog {
     await this.#remove(name, { check, targetPath });
   }
 
-  async #remove(name: string, { check = () => {}, targetPath, isDeletedByGroup = false }: Removal): Promise<void> {
+  async #remove(name: string, removal: Removal): Promise<void> {
+    const { check = () => {}, targetPath, isDeletedByGroup = false, isDeletedByUpstream = false } = removal;
     const { directory } = this.#services;
     const database = this.get(name);
-    const { databaseId } = database;
+    const { databaseId, specification } = database;
+    // The original of a mere replica lives on, so the followers of this node must keep their copies and their backups.
+    const isOriginalGone = specification.isOriginal || isDeletedByGroup || isDeletedByUpstream;
     this.checkDeletion(name);
     // A copy that cannot open cannot leave its group either.
     if (!isDeletedByGroup || database.state !== 'failed') {
@@ -558,7 +566,7 @@ export class DatabaseCatalog {
         directory.moveDatabaseAway(name, targetPath);
       }
       if (databaseId !== undefined) {
-        directory.deletedDatabases.record(databaseId, { isDeleted: targetPath === undefined });
+        directory.deletedDatabases.record(databaseId, { isDeleted: isOriginalGone && targetPath === undefined });
       }
       this.#setOrDelete(name, undefined);
       database.onDeleted();
@@ -624,10 +632,11 @@ export class DatabaseCatalog {
 
 interface Removal {
   /** Throws to prevent it. */
-  readonly check?: (database: ManagedDatabase) => void;
+  readonly check?: ((database: ManagedDatabase) => void) | undefined;
   /** Where its folder is kept. Default: it is deleted. */
   readonly targetPath?: string;
   readonly isDeletedByGroup?: boolean;
+  readonly isDeletedByUpstream?: boolean;
 }
 
 /** A database that a node finds in its folder when it starts. @param mayStayIdle whether it stays closed if it was closed cleanly */

@@ -586,7 +586,9 @@ export class Node implements AsyncDisposable {
     this.#follower = new ServerFollower({
       databases: this.databases,
       delete: (name, check) =>
-        this.backupExpiry.recordDeletion(name, () => this.databases.delete(name, check), { isOfUpstream: true }),
+        this.backupExpiry.recordDeletion(name, () => this.databases.deleteWithUpstream(name, check), {
+          isOfUpstream: true,
+        }),
       setAside: (name, check) => this.#setFollowedCopyAside(name, check),
       directory: this.#transport,
       runtime: this.runtime,
