@@ -164,13 +164,28 @@ export class BackupChain implements BackupContent {
     return true;
   }
 
+  /** Repeats the manifest, if there is one, as that of a former primary. Load the chain again afterwards. @returns as `renew` does */
+  async markAsDemoted(nowMs: number): Promise<boolean> {
+    const previous = this.#manifest;
+    if (previous === undefined || previous.isDemoted === true) {
+      return true;
+    }
+    const madeMs = Math.max(nowMs, this.#folder.storeClockMs ?? nowMs);
+    const generation = this.#generation + 1;
+    return await this.#folder.createManifest({ ...previous, generation, madeMs, isOfReplica: true, isDemoted: true });
+  }
+
   /** A replica that shares the location of its primary leaves the backup to the primary's server. */
-  #ownerAfter({ serverId, isReplica = false }: Renewal): Pick<Manifest, 'serverId' | 'isOfReplica'> {
+  #ownerAfter({ serverId, isReplica = false }: Renewal): Pick<Manifest, 'serverId' | 'isOfReplica' | 'isDemoted'> {
     const previous = this.#manifest;
     if (isReplica && previous !== undefined && previous.isOfReplica !== true) {
       return { serverId: previous.serverId };
     }
-    return { serverId: serverId ?? previous?.serverId, ...(isReplica && { isOfReplica: true }) };
+    return {
+      serverId: serverId ?? previous?.serverId,
+      ...(isReplica && { isOfReplica: true }),
+      ...(isReplica && previous?.isDemoted === true && { isDemoted: true }),
+    };
   }
 
   /** Numbers of the latest uploads in which a term begins. */

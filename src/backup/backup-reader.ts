@@ -80,6 +80,7 @@ export class BackupReader {
   serverId: string | undefined;
   /** See `Manifest`. */
   isOfReplica = false;
+  isDemoted = false;
   /** Undefined for a database that was not restored, and if an earlier version has written the backup. */
   origin: Origin | undefined;
   /** The result of the last `refresh`, with which an uploader can begin. */
@@ -164,6 +165,7 @@ export class BackupReader {
     this.#damaged = damaged;
     this.serverId = manifest?.serverId;
     this.isOfReplica = manifest?.isOfReplica === true;
+    this.isDemoted = manifest?.isDemoted === true;
     this.origin = manifest?.origin;
     this.#content = { logs, snapshots: manifest?.snapshots ?? [] };
     this.#stretches = [...restorableStretches(this.#content), ...(endsWithGap ? [unreadableEnd] : [])];

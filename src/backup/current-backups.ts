@@ -13,6 +13,7 @@ import { type BackupSpan, guessSuperseded, spanOf } from './unrelated-backups.ts
 export interface CurrentBackup extends BackupSpan {
   /** See `Manifest`. */
   readonly isOfReplica: boolean;
+  readonly isDemoted: boolean;
   /** Set if the database has left this backup behind: where it is backed up instead, which can be nowhere. */
   readonly movedTo: readonly string[] | undefined;
   /** The ids of this backup and of those that it descends from. */
@@ -84,6 +85,7 @@ async function currentAmong(all: readonly BackupReader[], deletions: readonly De
       ...(spanOf(reader) as BackupSpan),
       ...relativesOf(reader, all),
       isOfReplica: reader.isOfReplica,
+      isDemoted: reader.isDemoted,
       movedTo: await readDeparture(reader),
     }),
   );

@@ -18,6 +18,7 @@ export {
   deletionsFolder,
   neverMs,
 } from './deletion-record.ts';
+export { markAsDemoted } from './demotion.ts';
 export { recordDeparture } from './departure-record.ts';
 export type { LogRun, Manifest, NewestContent, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
 export { padded } from './objects.ts';

@@ -108,6 +108,8 @@ const manifestSchema = v.object({
   origin: v.optional(originSchema),
   /** Whether only replicas outside a group have written the manifests. A node must not restore such a backup as a primary by itself. */
   isOfReplica: v.optional(v.boolean()),
+  /** Set with `isOfReplica` when the primary that has written the backup becomes a replica, until a primary writes a manifest. */
+  isDemoted: v.optional(v.boolean()),
   /** Whether the backup has ever had a baseline snapshot, or has begun with a log that needs none. */
   hasBaseline: v.optional(v.boolean()),
   /** Numbers of the uploads with which the latest primaries began. They are kept, so that a former primary finds its next number taken. */

@@ -184,6 +184,39 @@ test('a start refuses a backup that its database has left, and names the new loc
   assert.equal(await addItem(await start('third'), 4), '1,2,3,4');
 });
 
+async function promoteCopy(replica: ServerProcess): Promise<void> {
+  await until(
+    'it has a copy',
+    async () => (await replica.query(database, 'SELECT * FROM items').catch(() => [])).length === 1,
+  );
+  await command(replica, 'database', 'update', database, '--role', 'primary');
+}
+
+test('a demoted primary does not come back as a second one', async (t) => {
+  const { fixture, start, restoreAll } = servers(t);
+  const former = await start('former');
+  await createItems(former);
+  await addItem(former, 1);
+  await promoteCopy(await fixture.start('successor', ...follow(former)));
+  await former.stop();
+  await assert.rejects(start('second'), /shop would come back as a second primary/);
+  const { exitCode, stderr } = await restoreAll('second');
+  assert.equal(exitCode, 0, stderr);
+  assert.equal(fs.existsSync(path.join(fixture.root, 'second', 'databases', database)), false);
+});
+
+test('a start continues the successor of a demoted primary with the same location', async (t) => {
+  const { start } = servers(t);
+  const former = await start('former');
+  await createItems(former);
+  await addItem(former, 1);
+  const successor = await start('successor', ...follow(former));
+  await promoteCopy(successor);
+  await addItem(successor, 2);
+  await Promise.all([former.stop(), successor.stop()]);
+  assert.equal(await addItem(await start('second'), 3), '1,2,3');
+});
+
 test('a new replica restores nothing from the location of its primary', async (t) => {
   const { folder, start } = servers(t);
   const primary = await start('primary');

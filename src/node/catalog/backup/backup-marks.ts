@@ -1,6 +1,7 @@
 /** Tells the backups of a database outside a group when a node without data must no longer restore them by itself. */
-import { type BackupAccess, recordDeparture } from '../../../backup/interface.ts';
+import { type BackupAccess, markAsDemoted, recordDeparture } from '../../../backup/interface.ts';
 import type { Database } from '../../../database/interface.ts';
+import { QuorateError } from '../../../errors/interface.ts';
 import { holdsInTime } from '../../../runtime/interface.ts';
 import type { BackupTasks } from './backup-tasks.ts';
 import type { NodeBackups } from './node-backups.ts';
@@ -11,6 +12,8 @@ const markPolling = { limitMs: 5_000, tickMs: 10 } as const;
 interface BackupMarksOptions {
   readonly node: NodeBackups;
   readonly accessBackup: (database: Database, target: string, signal: AbortSignal) => Promise<BackupAccess>;
+  /** Lets the uploaders of this node read their backups again. Never fails. */
+  readonly reloadUploaders: () => Promise<void>;
 }
 
 /** What a backup must be told. It is replaced as a whole, so that a task notices a change during its requests. */
@@ -24,6 +27,9 @@ export class BackupMarks {
   readonly #options: BackupMarksOptions;
   readonly #owedDepartures = new Map<string, OwedDeparture>();
   #movedTo: readonly string[] | undefined;
+  /** By target: the last term in which the database was the primary. */
+  readonly #owedDemotions = new Map<string, number>();
+  #role: Database['settings']['role'] | undefined;
 
   constructor(options: BackupMarksOptions) {
     this.#options = options;
@@ -31,7 +37,7 @@ export class BackupMarks {
 
   /** Whether a backup still lacks a mark. */
   get isOwing(): boolean {
-    return this.#owedDepartures.size > 0;
+    return this.#owedDepartures.size > 0 || this.#owedDemotions.size > 0;
   }
 
   /** Resolves when no mark is owed, or after a time limit. The attempts then go on in the background. */
@@ -42,6 +48,10 @@ export class BackupMarks {
   /** Call this when the database was opened, and after each change of its role or settings. */
   update(database: Database, targets: readonly string[], tasks: BackupTasks): void {
     this.#noteTargets(database, targets);
+    this.#noteRole(database, targets);
+    for (const target of this.#owedDemotions.keys()) {
+      tasks.startWithRetries({ kind: 'demotion', target }, (signal) => this.#storeDemotion(database, target, signal));
+    }
     for (const target of this.#owedDepartures.keys()) {
       tasks.startWithRetries({ kind: 'departure', target }, (signal) => this.#storeDeparture(database, target, signal));
     }
@@ -61,6 +71,31 @@ export class BackupMarks {
         this.#owedDepartures.set(target, { movedTo });
       }
     }
+  }
+
+  #noteRole(database: Database, targets: readonly string[]): void {
+    const role = database.settings.group === undefined ? database.settings.role : undefined;
+    if (this.#role === 'primary' && role === 'replica' && database.databaseId !== undefined) {
+      for (const target of targets) {
+        this.#owedDemotions.set(target, database.positions().term);
+      }
+    } else if (this.#role === 'replica' && role === 'primary') {
+      this.#owedDemotions.clear();
+      // The uploader removes the mark of a former primary with the same location when it sees it.
+      void this.#options.reloadUploaders();
+    }
+    this.#role = role;
+  }
+
+  async #storeDemotion(database: Database, target: string, signal: AbortSignal): Promise<void> {
+    const access = await this.#options.accessBackup(database, target, signal);
+    const term = this.#owedDemotions.get(target);
+    if (term !== undefined && !(await markAsDemoted(access, term))) {
+      throw new QuorateError('BACKUP_UNAVAILABLE', 'another manifest was written meanwhile');
+    }
+    this.#owedDemotions.delete(target);
+    // The database may be the primary again by now.
+    void this.#options.reloadUploaders();
   }
 
   async #storeDeparture(database: Database, target: string, signal: AbortSignal): Promise<void> {

@@ -8,6 +8,7 @@ const retryMaxMs = {
   'test result': 30_000,
   zones: 30_000,
   departure: 30_000,
+  demotion: 30_000,
   'baseline snapshot': 30 * 60_000,
   'replacement snapshot': 30 * 60_000,
 } as const;

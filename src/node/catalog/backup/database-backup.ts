@@ -95,7 +95,11 @@ export class DatabaseBackup {
     };
     this.uploadDuty = new UploadDuty(copy, options.node.runtime.clock);
     this.bucket = new BucketBackup(options.node, this);
-    this.marks = new BackupMarks({ node: options.node, accessBackup: this.#accessBackup.bind(this) });
+    this.marks = new BackupMarks({
+      node: options.node,
+      accessBackup: this.#accessBackup.bind(this),
+      reloadUploaders: () => this.#reloadUploaders(),
+    });
   }
 
   get name(): string {

@@ -444,9 +444,12 @@ export class DatabaseCatalog {
     if (request.role === 'primary') {
       await this.checkPromotion(name);
     }
-    return await this.changeSettings(name, (_name, current) =>
+    const changed = await this.changeSettings(name, (_name, current) =>
       changedSettings(name, current, request, this.#services.address()),
     );
+    // A successor with the same backup location must find the mark of a demotion when it is promoted.
+    await changed.backup.marks.settle();
+    return changed;
   }
 
   /**

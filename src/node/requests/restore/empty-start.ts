@@ -89,7 +89,9 @@ async function chooseAll(node: Node, signal: AbortSignal | undefined): Promise<C
     users?.ancestry.has(serverId) ||
     !(users?.displacedIds.has(serverId) || servers.some(({ ancestry }) => ancestry.has(serverId)));
   // A replica of this node would come back as a second primary. The backups of a whole follower are meant to replace its upstream.
-  const wasPrimary = ({ isOfReplica }: CurrentBackup): boolean => !isOfReplica || users?.isOfReplica === true;
+  // A former primary is refused instead of left out, because its program would create it again, empty.
+  const wasPrimary = ({ isOfReplica, isDemoted }: CurrentBackup): boolean =>
+    !isOfReplica || isDemoted || users?.isOfReplica === true;
   const choice: Choice = new Map();
   for (const [name, backups] of stored) {
     const backup =
@@ -122,12 +124,21 @@ async function chooseOne(node: Node, name: string, { signal, checkOwner }: Empty
 }
 
 /** @throws QuorateError BACKUP_CONFLICT if the database has gone on without this backup */
-function refuseLeftBehind(directory: string, name: string, { movedTo }: CurrentBackup): void {
+function refuseLeftBehind(directory: string, name: string, { movedTo, isDemoted }: CurrentBackup): void {
+  const restore = (what: string, from: string) =>
+    `quorate restore ${what} --from ${from} --data-dir ${shellWord(directory)}`;
+  if (isDemoted) {
+    throw new QuorateError(
+      'BACKUP_CONFLICT',
+      `this node has no data, and ${name} would come back as a second primary, because it was demoted`,
+      {
+        hint: `Start this node as a replica of the new primary, or run ${restore('--all', 'URL')} for its other databases. If the new primary is lost, restore ${name} by its name first.`,
+      },
+    );
+  }
   if (movedTo === undefined) {
     return;
   }
-  const restore = (what: string, from: string) =>
-    `quorate restore ${what} --from ${from} --data-dir ${shellWord(directory)}`;
   const [location] = movedTo;
   const change = location === undefined ? 'was turned off' : `has moved to ${movedTo.join(', ')}`;
   throw new QuorateError(
