@@ -63,6 +63,37 @@ test('only one of several replicas is promoted, and none through another replica
   await assert.rejects(change(sibling, { role: 'primary' }), refusal(/its upstream is a replica/));
 });
 
+test('of two replicas that are promoted at once, one wins, and the other leaves the upstream read-only', async (t) => {
+  const fixture = new ServerFixture(t);
+  const primary = await fixture.start('primary');
+  await primary.execute('defaultdb', createOrders);
+  const login = { username: 'admin', password: adminPassword };
+  await using one = await Quorate.open({ directory: path.join(fixture.root, 'one') });
+  await using two = await Quorate.open({ directory: path.join(fixture.root, 'two') });
+  for (const node of [one, two]) {
+    await node.replica('shop', { host: '127.0.0.1', port: primary.port, database: 'defaultdb', ...login });
+    // Both have to connect again after they have seen that their upstream is a primary.
+    await node.updateDatabase('shop', { replicationEnabled: false });
+  }
+  const results = await Promise.allSettled([one, two].map((node) => node.updateDatabase('shop', { role: 'primary' })));
+  assert.deepEqual(results.map((result) => (result.status === 'rejected' ? result.reason.code : 'promoted')).sort(), [
+    'WRONG_ROLE',
+    'promoted',
+  ]);
+  await assert.rejects(primary.execute('defaultdb', addOrder), { code: 'READ_ONLY_REPLICA' });
+});
+
+test('only the successor of a former primary can give it its writes back', async (t) => {
+  const primary = await new ServerFixture(t).start('primary');
+  const successor = { primaryHost: 'winner', primaryPort: 3322, primaryDatabase: 'defaultdb' };
+  await change(primary, { role: 'replica', ...successor, successor });
+  const undo = { role: 'primary', force: true };
+  const loser = { ...successor, primaryHost: 'loser' };
+  await assert.rejects(change(primary, { ...undo, successor: loser }), { code: 'WRONG_ROLE' });
+  await change(primary, { ...undo, successor });
+  await primary.execute('defaultdb', createOrders);
+});
+
 test('a promotion that was interrupted after its upstream became read-only can be repeated', async (t) => {
   const { primary, replica } = await startPair(new ServerFixture(t));
   const successor = { primaryHost: '127.0.0.1', primaryPort: replica.port, primaryDatabase: 'defaultdb' };

@@ -81,7 +81,7 @@ export function newDatabaseSettings(
 /**
  * Applies an update to the settings; absent fields keep their value.
  * @throws QuorateError INVALID_ARGUMENT, also for another upstream without a password: the stored password is never sent
- * elsewhere
+ * elsewhere; WRONG_ROLE if the change is for a successor, and another has come first
  */
 export function changedSettings(
   name: string,
@@ -89,6 +89,7 @@ export function changedSettings(
   change: UpdateDatabaseRequest,
   ownAddress: NodeAddress | undefined,
 ): DatabaseSettings {
+  refuseOtherSuccessor(name, current, change);
   const { enabled, upstream } = current.replication;
   const request: FollowRequest = {
     role: change.role ?? (change.replicationEnabled ? 'replica' : current.role),
@@ -115,6 +116,23 @@ export function changedSettings(
     acks: changedAcks(current.acks, change.acks),
     ...(group !== undefined && { group }),
   };
+}
+
+/** Of several replicas that are promoted at once, only the first may end the writes of their primary, or let it write again. */
+function refuseOtherSuccessor(
+  name: string,
+  { role, replication: { upstream } }: DatabaseSettings,
+  { successor }: UpdateDatabaseRequest,
+): void {
+  if (successor === undefined || role === 'primary') {
+    return;
+  }
+  const { primaryHost, primaryPort, primaryDatabase } = successor;
+  if (upstream?.host !== primaryHost || upstream.port !== primaryPort || upstream.database !== primaryDatabase) {
+    throw new QuorateError('WRONG_ROLE', `${name} is no longer a primary`, {
+      hint: `See which database has taken over: quorate status ${name}`,
+    });
+  }
 }
 
 /** The port of this node may have changed since it was stored. */

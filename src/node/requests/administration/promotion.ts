@@ -4,7 +4,7 @@
  */
 import type { Database, Upstream } from '../../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
-import type { DatabaseStatus, UpdateDatabaseRequest } from '../../../proto/interface.ts';
+import type { DatabaseStatus, Successor, UpdateDatabaseRequest } from '../../../proto/interface.ts';
 import { isInContactWithUpstream } from '../../../replication/interface.ts';
 import { answerInTime, holdsInTime } from '../../../runtime/interface.ts';
 import { isLoopback } from '../../../tls/interface.ts';
@@ -19,20 +19,30 @@ const catchUpPolling = { limitMs: 30_000, tickMs: 10 } as const;
 /** Time limit for a request to the upstream, in milliseconds. */
 const requestTimeoutMs = 30_000;
 
-/** How the former primary names its successor. */
-type Successor = Required<Pick<UpdateDatabaseRequest, 'primaryHost' | 'primaryPort' | 'primaryDatabase'>>;
+/** The replicas that are being promoted. A second attempt that fails would give the writes back to the upstream of the first. */
+const beingPromoted = new WeakSet<ManagedDatabase>();
 
 /**
  * Changes the settings of a database as a user asks.
- * @throws QuorateError WRONG_ROLE for a promotion that needs `force`; as `DatabaseCatalog.update` does
+ * @throws QuorateError WRONG_ROLE for a promotion that needs `force`; OVERLOADED during another one; as `DatabaseCatalog.update` does
  */
 export async function updateDatabase(node: Node, { force, ...request }: UpdateDatabaseRequest): Promise<void> {
   const managed = node.databases.get(request.database);
   const { kind, isInGroup } = managed.specification;
-  if (request.role === 'primary' && kind === 'replica' && !isInGroup && force !== true) {
-    await managed.use((database) => new Promotion(node, managed, database).run(request));
-  } else {
+  if (request.role !== 'primary' || kind !== 'replica' || isInGroup || force === true) {
     await node.databases.update(request);
+    return;
+  }
+  if (beingPromoted.has(managed)) {
+    throw new QuorateError('OVERLOADED', `${request.database} is being promoted already`, {
+      hint: 'Wait until the other promotion has ended.',
+    });
+  }
+  beingPromoted.add(managed);
+  try {
+    await managed.use((database) => new Promotion(node, managed, database).run(request));
+  } finally {
+    beingPromoted.delete(managed);
   }
 }
 
@@ -54,13 +64,13 @@ class Promotion {
     // An invalid request must fail before it has stopped the writes of the upstream.
     changedSettings(name, settings, request, address);
     await databases.checkPromotion(name);
-    const upstream = this.#requireUpstream(request);
+    const successor = this.#asSuccessorOf(this.#requireUpstream(request));
     try {
-      await this.#takeOverFrom(upstream);
+      await this.#takeOver(successor);
       await databases.update(request);
     } catch (error) {
       if (this.#database.settings.role === 'replica') {
-        await this.#undo(settings.replication, asQuorateError(error));
+        await this.#undo(settings.replication, successor, asQuorateError(error));
       }
       throw error;
     }
@@ -78,8 +88,7 @@ class Promotion {
     return this.#node.upstreams.resolve(upstream);
   }
 
-  async #takeOverFrom(upstream: Upstream): Promise<void> {
-    const successor = this.#asSuccessorOf(upstream);
+  async #takeOver(successor: Successor): Promise<void> {
     const before = await this.#askUpstream();
     this.#requireWritesEndAt(before, successor);
     await this.#managed.update((current) => {
@@ -89,7 +98,7 @@ class Promotion {
     // Most of the lag is made up while the upstream still accepts writes. Being in contact also proves that both have the same history.
     await this.#catchUp(() => this.#isInContact && this.#database.positions().durable >= before.commitTxId);
     this.#mayHaveDemotedUpstream = before.role === 'primary';
-    const after = await this.#askUpstream({ role: 'replica', replicationEnabled: false, ...successor });
+    const after = await this.#askUpstream({ role: 'replica', replicationEnabled: false, ...successor, successor });
     await this.#catchUp(() => this.#database.positions().durable >= after.commitTxId);
   }
 
@@ -99,8 +108,10 @@ class Promotion {
     const host = options.cluster?.advertiseAddress ?? address?.host;
     const isDistinct =
       host !== undefined && !['0.0.0.0', '::'].includes(host) && isLoopback(host) === isLoopback(upstream.host);
+    // Programs on one machine have the same name by default, and no port that would tell them apart.
+    const nodeName = address === undefined ? `${identity.nodeName}-${identity.nodeId}` : identity.nodeName;
     return {
-      primaryHost: isDistinct ? host : identity.nodeName,
+      primaryHost: isDistinct ? host : nodeName,
       primaryPort: address?.port ?? upstream.port,
       primaryDatabase: this.#database.name,
     };
@@ -138,6 +149,10 @@ class Promotion {
       return await answerInTime(runtime.timers, requestTimeoutMs, 'the answer of the upstream', answer);
     } catch (thrown) {
       const cause = asQuorateError(thrown);
+      if (cause.code === 'WRONG_ROLE') {
+        this.#mayHaveDemotedUpstream = false;
+        throw this.#refusal(`its upstream has changed its role: ${cause.message}`, 'Let it follow the new primary.');
+      }
       if (cause.code !== 'PERMISSION_DENIED') {
         throw this.#refusal(`its upstream cannot be asked: ${cause.message}`, 'Make the upstream reachable.');
       }
@@ -165,11 +180,18 @@ class Promotion {
     }
   }
 
-  /** Lets the upstream accept writes again, and this replica follow it as before. */
-  async #undo(replication: Database['settings']['replication'], cause: QuorateError): Promise<void> {
+  /** Lets the upstream accept writes again unless another replica has taken over, and this replica follow it as before. */
+  async #undo(
+    replication: Database['settings']['replication'],
+    successor: Successor,
+    cause: QuorateError,
+  ): Promise<void> {
     await this.#managed.update((current) => ({ ...current, replication }));
     if (this.#mayHaveDemotedUpstream) {
-      await this.#askUpstream({ role: 'primary', force: true }).catch(() => {
+      await this.#askUpstream({ role: 'primary', force: true, successor }).catch(() => {
+        if (!this.#mayHaveDemotedUpstream) {
+          return;
+        }
         const hint =
           'The upstream may have stayed read-only. Repeat this command, or promote the upstream with --force.';
         throw new QuorateError(cause.code, cause.message, { cause, hint });

@@ -376,7 +376,18 @@ export interface UpdateDatabaseRequest {
     | string
     | undefined;
   /** Promotes a replica as it is. Otherwise a promotion makes the upstream read-only and catches up with it, or fails. */
-  force?: boolean | undefined;
+  force?:
+    | boolean
+    | undefined;
+  /** Set by a replica that is being promoted. The change fails with WRONG_ROLE unless the database is a primary, or has this upstream. */
+  successor?: Successor | undefined;
+}
+
+/** How a former primary names the replica that takes over from it. */
+export interface Successor {
+  primaryHost: string;
+  primaryPort: number;
+  primaryDatabase: string;
 }
 
 export interface DatabaseStatus {
@@ -3705,6 +3716,7 @@ function createBaseUpdateDatabaseRequest(): UpdateDatabaseRequest {
     replicationSnapshotSchedule: undefined,
     backupTo: undefined,
     force: undefined,
+    successor: undefined,
   };
 }
 
@@ -3751,6 +3763,9 @@ export const UpdateDatabaseRequest: MessageFns<UpdateDatabaseRequest> = {
     }
     if (message.force !== undefined) {
       writer.uint32(112).bool(message.force);
+    }
+    if (message.successor !== undefined) {
+      Successor.encode(message.successor, writer.uint32(122).fork()).join();
     }
     return writer;
   },
@@ -3880,6 +3895,14 @@ export const UpdateDatabaseRequest: MessageFns<UpdateDatabaseRequest> = {
             message.force = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.successor = Successor.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3948,6 +3971,95 @@ export const UpdateDatabaseRequest: MessageFns<UpdateDatabaseRequest> = {
         ? globalThis.String(object.backup_to)
         : undefined,
       force: isSet(object.force) ? globalThis.Boolean(object.force) : undefined,
+      successor: isSet(object.successor) ? Successor.fromJSON(object.successor) : undefined,
+    };
+  },
+};
+
+function createBaseSuccessor(): Successor {
+  return { primaryHost: "", primaryPort: 0, primaryDatabase: "" };
+}
+
+export const Successor: MessageFns<Successor> = {
+  encode(message: Successor, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.primaryHost !== "") {
+      writer.uint32(10).string(message.primaryHost);
+    }
+    if (message.primaryPort !== 0) {
+      writer.uint32(16).uint32(message.primaryPort);
+    }
+    if (message.primaryDatabase !== "") {
+      writer.uint32(26).string(message.primaryDatabase);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Successor {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSuccessor();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.primaryHost = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.primaryPort = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.primaryDatabase = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): Successor {
+    return {
+      primaryHost: isSet(object.primaryHost)
+        ? globalThis.String(object.primaryHost)
+        : isSet(object.primary_host)
+        ? globalThis.String(object.primary_host)
+        : "",
+      primaryPort: isSet(object.primaryPort)
+        ? globalThis.Number(object.primaryPort)
+        : isSet(object.primary_port)
+        ? globalThis.Number(object.primary_port)
+        : 0,
+      primaryDatabase: isSet(object.primaryDatabase)
+        ? globalThis.String(object.primaryDatabase)
+        : isSet(object.primary_database)
+        ? globalThis.String(object.primary_database)
+        : "",
     };
   },
 };
