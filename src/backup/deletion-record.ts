@@ -41,11 +41,14 @@ function keyOf({ database, databaseId, deletedAtMs, expiresAtMs, end }: Deletion
   return `${deletionsFolder}/${database}.${databaseId}.${deletedAtMs}.${expiresAtMs}${suffix}`;
 }
 
+function lastTxIdOf({ content: { logs, snapshots } }: BackupReader): number {
+  return Math.max(snapshots.at(-1)?.position.txId ?? 0, logs.at(-1)?.runs.at(-1)?.end.txId ?? 0);
+}
+
 /** Whether a backup has only transactions that were deleted. A promoted replica has the id of its former primary, and continues that backup. */
-export function coversBackup({ deletedAtMs, end }: Deletion, { newestMs, latestTerm, content }: BackupReader): boolean {
-  const { logs, snapshots } = content;
-  const lastTxId = Math.max(snapshots.at(-1)?.position.txId ?? 0, logs.at(-1)?.runs.at(-1)?.end.txId ?? 0);
-  return newestMs <= deletedAtMs && (end === undefined || (latestTerm <= end.term && lastTxId <= end.txId));
+export function coversBackup({ deletedAtMs, end }: Deletion, reader: BackupReader): boolean {
+  const { newestMs, latestTerm } = reader;
+  return newestMs <= deletedAtMs && (end === undefined || (latestTerm <= end.term && lastTxIdOf(reader) <= end.txId));
 }
 
 /** The deletions in one store. The methods throw the errors of the store. */
@@ -63,6 +66,16 @@ export class DeletionRecords {
   async add(deletion: Deletion): Promise<void> {
     const key = keyOf(deletion);
     await this.#store.create(key, await seal(key, { kind: 'deletion' }, new Uint8Array(), this.#seal), this.#signal);
+  }
+
+  /** Records the deletion of a backup as far as it goes now, if this store has it. The record never expires, so nothing is erased. */
+  async addWithoutExpiry({ database, databaseId }: BackupId, nowMs: number): Promise<void> {
+    const reader = await BackupReader.open(this.#store, database, { ...this.#seal, databaseId, signal: this.#signal });
+    if (reader.restorable().length > 0) {
+      const deletedAtMs = Math.ceil(Math.max(nowMs, reader.newestMs));
+      const end = { term: reader.latestTerm, txId: lastTxIdOf(reader) };
+      await this.add({ database, databaseId, deletedAtMs, expiresAtMs: neverMs, end });
+    }
   }
 
   /** All records, or those of one backup. */

@@ -71,6 +71,18 @@ test('a root gets its files back, except deleted ones, and completes an interrup
   assert.equal(fs.readdirSync(place.file('backups/app')).length, 1, 'the file outside of the root is left alone');
 });
 
+test('the name of a deleted file is used again between two lost disks', async (t) => {
+  const place = new Workplace(t);
+  const env = { QUORATE_ROOT: place.file('disk') };
+  const program = `new Database('${place.file('disk/users/eve.db')}').exec("${insert('old')}").close();
+    fs.rmSync('disk/users/eve.db');`;
+  await place.run(program, { env: { ...env, QUORATE_BACKUP_TO: place.backupUrl } });
+  loseDisk(place);
+  assert.equal(await addNote(place, 'disk/users/eve.db', 'a', env), 'a');
+  loseDisk(place);
+  assert.equal(await addNote(place, 'disk/users/eve.db', 'b', env), 'a,b');
+});
+
 test('the library does not start while its store fails, and restores afterwards', async (t) => {
   const place = new Workplace(t);
   const open = (name: string) => Quorate.open({ directory: place.file(name), backup: { to: place.backupUrl } });

@@ -3,11 +3,12 @@
  * writes that no restore can merge with the earlier ones.
  */
 import path from 'node:path';
-import { type CurrentBackup, DeletionRecords } from '../../../backup/interface.ts';
+import { type BackupId, type CurrentBackup, DeletionRecords } from '../../../backup/interface.ts';
 import { isRootDirectory, ownFileOf } from '../../../config/interface.ts';
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import { shellWord } from '../../../formats/interface.ts';
 import type { RestoreResponse } from '../../../proto/interface.ts';
+import { mapConcurrently } from '../../../runtime/interface.ts';
 import { hexDatabaseId } from '../../basics/group-config/group-changes.ts';
 import { builtInDatabases, defaultDatabaseName, systemDatabaseName } from '../../basics/settings/database-names.ts';
 import { hasCoordinator } from '../../basics/settings/node-options.ts';
@@ -20,6 +21,9 @@ import { listedFiles, placeRestoredFiles } from './restored-files.ts';
 
 /** How long the start waits for the first snapshots of all restored databases, in milliseconds. Those that take longer follow later. */
 const firstUploadMs = 60_000;
+
+/** Number of deletions that are recorded at the same time. */
+const maxConcurrentRecords = 16;
 
 interface EmptyStartOptions {
   readonly signal?: AbortSignal | undefined;
@@ -51,7 +55,7 @@ export async function restoreIfEmpty(node: Node, options: EmptyStartOptions = {}
   node.startRestore.begin();
   await restoreChosen(node, choice, [systemDatabaseName, defaultDatabaseName], signal);
   if (isRootDirectory(node.options.directory)) {
-    await checkFilesOfRoot(node, choice);
+    await checkFilesOfRoot(node, choice, signal);
   }
   await restoreChosen(node, choice, choice.keys(), signal);
   await placeRestoredFiles(node, { isWholeNode: true });
@@ -175,14 +179,35 @@ function onlyBackup({ options }: Node, name: string, backups: readonly CurrentBa
   );
 }
 
-/** Leaves out the files that the program has deleted. @throws QuorateError as `refuseOtherContent` does */
-async function checkFilesOfRoot(node: Node, choice: Choice): Promise<void> {
+/** Leaves out the files that the program has deleted. @throws QuorateError as `refuseOtherContent` and `recordDeletions` do */
+async function checkFilesOfRoot(node: Node, choice: Choice, signal: AbortSignal | undefined): Promise<void> {
+  const deleted: BackupId[] = [];
   for (const [name, { relativePath, isDeleted }] of await listedFiles(node)) {
+    const databaseId = choice.get(name);
+    if (databaseId === undefined) {
+      continue;
+    }
     if (isDeleted) {
       choice.delete(name);
-    } else if (choice.has(name)) {
+      deleted.push({ database: name, databaseId });
+    } else {
       refuseOtherContent(node, name, path.join(node.options.directory, '..', relativePath));
     }
+  }
+  await recordDeletions(node, deleted, signal);
+}
+
+/** The list forgets a deletion when the name is used again, and the old backup would then compete with the new one. @throws the errors of the stores */
+async function recordDeletions(
+  { backups, runtime }: Node,
+  deleted: readonly BackupId[],
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  for (const target of backups.defaultTargets) {
+    const records = new DeletionRecords(await backups.targetStores.open(target), backups.seal, signal);
+    await mapConcurrently(deleted, maxConcurrentRecords, (backup) =>
+      records.addWithoutExpiry(backup, runtime.clock.nowMs()),
+    );
   }
 }
 
