@@ -191,6 +191,12 @@ export async function contains(source: BackupSource, position: LogPosition): Pro
   return own !== undefined && isSamePosition(own, position);
 }
 
+/** Whether a backup ends in a transaction that this node does not have. An end before the log cannot be compared, and counts as its own. */
+export async function endsInOtherHistory(source: BackupSource, content: BackupContent): Promise<boolean> {
+  const end = newestPosition(content);
+  return end !== undefined && end.txId >= source.firstTxId() && !(await contains(source, end));
+}
+
 /** The last position in common; undefined when it is no longer in this node's log. */
 export async function forkPoint(
   source: BackupSource,

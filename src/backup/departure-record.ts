@@ -7,7 +7,7 @@ import { QuorateError } from '../errors/interface.ts';
 import type { BackupFolder } from './backup-folder.ts';
 import { idOf } from './backup-origin.ts';
 import { BackupReader } from './backup-reader.ts';
-import { newestPosition } from './committed-log.ts';
+import { endsInOtherHistory, newestPosition } from './committed-log.ts';
 import { numberOf, padded } from './objects.ts';
 import type { BackupAccess } from './types.ts';
 
@@ -41,7 +41,7 @@ export async function readDeparture({ folder, content }: BackupReader): Promise<
 }
 
 /**
- * Records that a database has left its backup, unless that is known or there is no backup.
+ * Records that a database has left its backup, unless that is known or it has no backup of its own there.
  * @param movedTo the names of its new locations; undefined if it has returned
  * @throws QuorateError BACKUP_UNAVAILABLE, and as `readDeparture` does
  */
@@ -49,7 +49,8 @@ export async function recordDeparture(access: BackupAccess, movedTo: readonly st
   const { store, database, source, seal, sealer, signal } = access;
   const databaseId = idOf({ databaseId: source.databaseId ?? new Uint8Array() });
   const reader = await BackupReader.open(store, database, { ...seal, sealer, signal, databaseId });
-  if (reader.restorable().length === 0 || (await readDeparture(reader))?.join() === movedTo?.join()) {
+  const isOwn = reader.restorable().length > 0 && !(await endsInOtherHistory(source, reader.content));
+  if (!isOwn || (await readDeparture(reader))?.join() === movedTo?.join()) {
     return;
   }
   const { folder } = reader;

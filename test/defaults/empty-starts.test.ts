@@ -196,6 +196,25 @@ test('a start refuses a backup that its database has left, and names the new loc
   assert.equal(await addItem(await start('third'), 4), '1,2,3,4');
 });
 
+test('an old disk that leaves a backup does not mark that of the original', async (t) => {
+  const { fixture, start } = servers(t);
+  const first = await start('original');
+  await createItems(first);
+  await addItem(first, 1);
+  await first.stop();
+  fs.cpSync(path.join(fixture.root, 'original'), path.join(fixture.root, 'old'), { recursive: true });
+  // Nothing tells an image of a disk from the original.
+  fs.rmSync(path.join(fixture.root, 'old', 'backup-owner.json'));
+  const original = await start('original');
+  await addItem(original, 2);
+  await original.stop();
+  const old = await start('old');
+  await old.execute(database, "INSERT INTO items VALUES (9, 'other')");
+  await command(old, 'database', 'update', database, '--backup-to', 'none');
+  await old.stop();
+  assert.equal(await addItem(await start('second'), 3), '1,2,3');
+});
+
 async function promoteCopy(replica: ServerProcess): Promise<void> {
   await until(
     'it has a copy',

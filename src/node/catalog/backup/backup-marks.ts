@@ -1,7 +1,7 @@
 /** Tells the backups of a database outside a group when a node without data must no longer restore them by itself. */
 import { type BackupAccess, markAsDemoted, recordDeparture } from '../../../backup/interface.ts';
 import type { Database } from '../../../database/interface.ts';
-import { QuorateError } from '../../../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import { holdsInTime } from '../../../runtime/interface.ts';
 import type { BackupTasks } from './backup-tasks.ts';
 import type { NodeBackups } from './node-backups.ts';
@@ -87,10 +87,22 @@ export class BackupMarks {
     this.#role = role;
   }
 
+  /** Undefined if the location belongs to a coordinator, or to the original of a copied folder. This node owes it nothing. */
+  async #accessOwn(database: Database, target: string, signal: AbortSignal): Promise<BackupAccess | undefined> {
+    try {
+      return await this.#options.accessBackup(database, target, signal);
+    } catch (error) {
+      if (asQuorateError(error).code === 'BACKUP_CONFLICT') {
+        return undefined;
+      }
+      throw error;
+    }
+  }
+
   async #storeDemotion(database: Database, target: string, signal: AbortSignal): Promise<void> {
-    const access = await this.#options.accessBackup(database, target, signal);
+    const access = await this.#accessOwn(database, target, signal);
     const term = this.#owedDemotions.get(target);
-    if (term !== undefined && !(await markAsDemoted(access, term))) {
+    if (access !== undefined && term !== undefined && !(await markAsDemoted(access, term))) {
       throw new QuorateError('BACKUP_UNAVAILABLE', 'another manifest was written meanwhile');
     }
     this.#owedDemotions.delete(target);
@@ -99,11 +111,13 @@ export class BackupMarks {
   }
 
   async #storeDeparture(database: Database, target: string, signal: AbortSignal): Promise<void> {
-    const { node, accessBackup } = this.#options;
+    const { node } = this.#options;
     const nameOf = async (url: string) => (await node.targetStores.open(url)).name;
-    const access = await accessBackup(database, target, signal);
+    const access = await this.#accessOwn(database, target, signal);
     for (let owed = this.#owedDepartures.get(target); owed; owed = this.#owedDepartures.get(target)) {
-      await recordDeparture(access, owed.movedTo && (await Promise.all(owed.movedTo.map(nameOf))));
+      if (access !== undefined) {
+        await recordDeparture(access, owed.movedTo && (await Promise.all(owed.movedTo.map(nameOf))));
+      }
       if (this.#owedDepartures.get(target) === owed) {
         this.#owedDepartures.delete(target);
       }
