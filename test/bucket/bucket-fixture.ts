@@ -45,7 +45,7 @@ export class BucketFixture {
 
   static async open(t: TestScope, faults: Partial<S3Faults> = {}): Promise<BucketFixture> {
     useCredentials();
-    // The library and the programs that this process starts begin with an empty prefix.
+    // The library, and the servers and programs that this process starts, begin with an empty prefix.
     process.env['QUORATE_BUCKET_MUST_EXIST'] = 'false';
     const s3 = await S3Server.start();
     const fixture = new BucketFixture(t, s3, faults);
@@ -143,7 +143,6 @@ export class BucketFixture {
     const bucketArgs = [
       `--backup-to=${await this.urlFor(name)}`,
       '--coordinator=bucket',
-      '--no-bucket-must-exist',
       `--bucket-lease=${leaseMs}ms`,
     ];
     const ownArgs = [`--node-name=${name}`, `--port=${port}`, `--advertise-address=${advertisedHost}`];
