@@ -96,18 +96,17 @@ test('a start with a wrong prefix is refused if the data must exist, and the cor
   const wrong = { 'backup-to': fixture.url.replace('?', '-typo?') };
   const mustExist = (program: string) => program.replace("'app.db'", "'app.db', { fileMustExist: true }");
   const attempts = [
-    {
-      options: { settings: { ...wrong, 'bucket-must-exist': true } },
-      error: /has no databases/,
-    },
     { options: { settings: wrong, edit: mustExist }, error: /unable to open database file/ },
+    { options: { settings: wrong }, error: /has no databases/ },
   ];
   for (const { options, error } of attempts) {
     const refused = await Container.launch(t, fixture, 'second', options);
     assert.equal(await refused.ready(), false);
     assert.match(refused.output, error);
+    // Only the first attempt runs with the fixture's permission for an empty prefix.
+    delete process.env.QUORATE_BUCKET_MUST_EXIST;
   }
-  const second = await Container.start(t, fixture, 'second', { settings: { 'bucket-must-exist': true } });
+  const second = await Container.start(t, fixture, 'second');
   assert.deepEqual(await second.visit(), { number: 2 });
 });
 

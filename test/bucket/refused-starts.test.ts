@@ -94,7 +94,9 @@ test('a server with data restores from such a prefix, but backs up only to its o
   assert.deepEqual(await writesOf(fixture, 'plain'), []);
 });
 
-test('a new replica starts although it shares the backup target of its primary', { skip }, async (t) => {
+test('a new replica on the prefix of its primary starts, and is healthy only without backup-to', {
+  skip,
+}, async (t) => {
   const fixture = await BucketFixture.open(t);
   const password = 'a password of this test';
   const { port } = await fixture.links('primary');
@@ -111,7 +113,12 @@ test('a new replica starts although it shares the backup target of its primary',
   };
   const replica = await Container.start(t, fixture, 'replica', { variables });
   assert.deepEqual(await replica.visit(), { number: 2 });
-  assert.equal((await replica.get('/health')).status, 200);
+  await until('its refused backup is reported', async () => (await replica.get('/health')).status === 503);
+  await replica.stop();
+  const { QUORATE_BACKUP_TO: _, ...withoutBackup } = variables;
+  const corrected = await Container.start(t, fixture, 'replica', { variables: withoutBackup });
+  assert.deepEqual(await corrected.visit(), { number: 3 });
+  assert.equal((await corrected.get('/health')).status, 200);
   assert.deepEqual(await writesOf(fixture, 'replica'), []);
 });
 
