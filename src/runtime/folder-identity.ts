@@ -10,13 +10,24 @@ export interface FolderIdentity {
 
 /** Undefined if there is no such folder. */
 export function folderIdentity(path: string): FolderIdentity | undefined {
-  const found = fs.statSync(path, { bigint: true, throwIfNoEntry: false });
-  if (found === undefined) {
+  const before = fs.statSync(path, { bigint: true, throwIfNoEntry: false });
+  if (before === undefined) {
     return undefined;
   }
-  // Where there is no time of creation, Node.js gives 0 or the time of the last change.
+  // Where there is no time of creation, Node.js gives 0 or the time of the last change. A quick copy has equal times too, until it changes.
+  const found = before.birthtimeNs === before.ctimeNs ? afterChange(path, before) : before;
   const isKnown = found.birthtimeNs > 0n && found.birthtimeNs !== found.ctimeNs;
   return { inode: String(found.ino), ...(isKnown && { createdNs: String(found.birthtimeNs) }) };
+}
+
+function afterChange(path: string, before: fs.BigIntStats): fs.BigIntStats {
+  try {
+    fs.utimesSync(path, before.atime, before.mtime);
+    return fs.statSync(path, { bigint: true });
+  } catch {
+    // The folder is read-only, or belongs to another user.
+    return before;
+  }
 }
 
 /**
