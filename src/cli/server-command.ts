@@ -3,7 +3,13 @@ import path from 'node:path';
 import process from 'node:process';
 import type { Command } from 'commander';
 import { type Level, pino } from 'pino';
-import { type OptionValues, type ParsedOptions, parseOptions, serverOptions } from '../config/interface.ts';
+import {
+  type OptionValues,
+  type ParsedOptions,
+  parseOptions,
+  refuseDatabaseVariables,
+  serverOptions,
+} from '../config/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { version } from '../node/interface.ts';
 import { createNodeRuntime, FoldingLogger, type Logger, type Runtime } from '../runtime/interface.ts';
@@ -68,6 +74,7 @@ async function runServer(
   parsed: ParsedOptions<typeof options>,
   onReady?: (server: Server) => Promise<void>,
 ): Promise<void> {
+  refuseDatabaseVariables({ env: context.env, files: context.runtime.files });
   const { json, logLevel } = parsed.values;
   const logger = createServerLogger(logLevel, json);
   using folding = new FoldingLogger(logger, context.runtime.timers);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { nodeFileSystem } from '../runtime/interface.ts';
-import { refuseIgnoredServerSettings } from './ignored-settings.ts';
+import { refuseDatabaseVariables, refuseIgnoredServerSettings } from './ignored-settings.ts';
 import { parseOptions } from './parse-options.ts';
 import { serverOptions } from './server-options.ts';
 
@@ -39,4 +39,17 @@ test('a server refuses the settings of a coordinator that it does not use', () =
   check({ ...etcd, coordinator: 'etcd' });
   check({ ...local, coordinator: 'local' });
   check({ ...etcd, coordinator: 'none' });
+});
+
+test('a server refuses the variables of one database, which would suggest a delay or acknowledgements', () => {
+  for (const [name, value] of Object.entries({
+    QUORATE_REPLICATION_DELAY: '1h',
+    QUORATE_REPLICATION_SNAPSHOT_SCHEDULE: 'every 15m',
+    QUORATE_REPLICATION_SYNC_ENABLED: 'true',
+    QUORATE_REPLICATION_SYNC_LEVEL: 'quorum',
+  })) {
+    const sources = { env: { [name]: value }, files: nodeFileSystem };
+    assert.throws(() => refuseDatabaseVariables(sources), refusal(new RegExp(`^${name} has no effect`)));
+  }
+  refuseDatabaseVariables({ env: { QUORATE_REPLICATION_ENABLED: 'true' }, files: nodeFileSystem });
 });

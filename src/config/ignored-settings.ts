@@ -3,7 +3,8 @@
  * without the failover that its operator expects.
  */
 import { QuorateError } from '../errors/interface.ts';
-import type { OptionReport } from './parse-options.ts';
+import { type OptionReport, type OptionSources, parseOptions } from './parse-options.ts';
+import { delayOptions, syncOptions } from './server-options.ts';
 
 interface Settings {
   readonly report: readonly OptionReport[];
@@ -24,6 +25,17 @@ export function refuseSettings({ report }: Settings, names: RegExp, condition: s
       details: { option: flag },
     });
   }
+}
+
+/**
+ * Refuses variables that only the commands for one database read. A node that ignored them would seem to have a delayed replica, or
+ * writes that wait for one.
+ * @throws as above
+ */
+export function refuseDatabaseVariables(sources: Pick<OptionSources, 'env' | 'files'>): void {
+  const settings = parseOptions({ ...delayOptions, ...syncOptions }, sources);
+  const hint = 'Remove the variable, and give its flag to: quorate database update NAME';
+  refuseSettings(settings, /^replication-(delay$|snapshot-schedule$|sync-)/, 'on a whole node', hint);
 }
 
 /** Checks the settings of a server. `replication-enabled=false` and `coordinator=none` turn the others off on purpose. @throws as above */

@@ -19,7 +19,7 @@ export {
 } from './file-names.ts';
 export { followingOptions } from './following-options.ts';
 export { limitValues } from './given-limits.ts';
-export { refuseIgnoredServerSettings, refuseSettings } from './ignored-settings.ts';
+export { refuseDatabaseVariables, refuseIgnoredServerSettings, refuseSettings } from './ignored-settings.ts';
 export {
   type DatabaseLimits,
   databaseLimitOptions,

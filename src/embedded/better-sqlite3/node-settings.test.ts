@@ -29,6 +29,7 @@ for (const [variable, value] of Object.entries({
   QUORATE_REPLICATION_ENABLED: 'true',
   QUORATE_REPLICATION_PRIMARY_PASSWORD: 'secret',
   QUORATE_REPLICATION_DELAY: '1h',
+  QUORATE_REPLICATION_SYNC_LEVEL: 'sync',
   QUORATE_COORDINATOR: 'etcd',
   QUORATE_ETCD_ENDPOINTS: 'http://127.0.0.1:2379',
 })) {

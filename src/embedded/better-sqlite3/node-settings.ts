@@ -14,6 +14,7 @@ import {
   refuseSettings,
   replicationLimitOptions,
   replicationOptions,
+  syncOptions,
   tlsOptions,
 } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -42,6 +43,7 @@ const options = {
   adminPassword,
   ...replicationOptions,
   ...delayOptions,
+  ...syncOptions,
   ...backupOptions,
   coordinator: coordinatorOptions.coordinator,
   coordinatorDir: coordinatorOptions.coordinatorDir,
@@ -107,6 +109,7 @@ export function readNodeSettings(
   const { values, given } = parsed;
   checkReplicaSettings(parsed);
   refuseOtherCoordinators(parsed);
+  refuseAckSettings(parsed);
   checkBucketSettings(parsed, configFile);
   const defaultTimeoutMs = defaultTimeoutOf(values);
   const timeoutMs = givenTimeoutMs ?? defaultTimeoutMs;
@@ -139,6 +142,7 @@ export function readLibrarySettings(args: QuorateOptions): Pick<NodeSettings, 'h
   const needsCall = parsed.values.replicationEnabled === false ? /^replication-primary-host$/ : replicaSettings;
   refuseSettings(parsed, needsCall, 'in Quorate.open, which would open a primary', hint);
   refuseOtherCoordinators(parsed);
+  refuseAckSettings(parsed);
   const names = parsed.report.filter(({ source }) => source !== 'default').map(({ source }) => source);
   const host = {
     ...hostOptions(withSettings(args, parsed)),
@@ -198,6 +202,12 @@ function checkReplicaSettings(parsed: Parsed): void {
       'For a replica, set replication-primary-host. For a primary, remove the setting, or set replication-enabled to false.';
     refuseSettings(parsed, replicaSettings, 'because replication-primary-host is missing', hint);
   }
+}
+
+/** Writes would seem to wait for replicas, and not do so. @throws QuorateError INVALID_ARGUMENT */
+function refuseAckSettings(parsed: Parsed): void {
+  const hint = 'Remove the setting, and choose the level for each database; see docs/acknowledgements.md.';
+  refuseSettings(parsed, /^replication-sync-/, 'in a program', hint);
 }
 
 /** A program takes part in other clusters only through a folder that `quorate cluster` has prepared. @throws QuorateError INVALID_ARGUMENT */
