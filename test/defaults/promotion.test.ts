@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { test } from 'node:test';
+import { pathToFileURL } from 'node:url';
 import { Quorate } from '../../src/embedded/interface.ts';
 import type { UpdateDatabaseRequest } from '../../src/proto/interface.ts';
 import { command, update } from '../replica-commands.ts';
@@ -52,6 +53,23 @@ for (const [kind, setting] of Object.entries<Partial<UpdateDatabaseRequest>>({
     await replica.execute('defaultdb', addOrder);
   });
 }
+
+test('a promotion that would end the backups needs a location for them, and the former primary says how it follows', async (t) => {
+  const fixture = new ServerFixture(t);
+  const backupTo = pathToFileURL(path.join(fixture.root, 'backups')).href;
+  const primary = await fixture.start('primary', `--backup-to=${backupTo}`);
+  const replica = await fixture.start('replica', ...follow(primary));
+  await replica.until('defaultdb', shows(await primary.execute('defaultdb', createOrders)));
+  await assert.rejects(change(replica, { role: 'primary' }), { message: /makes no backup/, hint: /--backup-to/ });
+  await primary.execute('defaultdb', addOrder);
+  await change(replica, { role: 'primary', backupTo });
+  const added = await replica.execute('defaultdb', addOrder);
+  await replica.until('defaultdb', ({ backups }) => backups[0]?.state === 'current');
+  const { stdout } = await command(fixture, primary, 'status');
+  assert.match(stdout, /NOT FOLLOWING.*database update defaultdb --replication-enabled --replication-primary-username/);
+  await change(primary, { replicationEnabled: true, primaryUsername: 'admin', primaryPassword: adminPassword });
+  await primary.until('defaultdb', shows(added));
+});
 
 test('only one of several replicas is promoted, and none through another replica', async (t) => {
   const fixture = new ServerFixture(t);

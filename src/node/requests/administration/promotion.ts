@@ -66,7 +66,7 @@ class Promotion {
     await databases.checkPromotion(name);
     const successor = this.#asSuccessorOf(this.#requireUpstream(request));
     try {
-      await this.#takeOver(successor);
+      await this.#takeOver(request, successor);
       await databases.update(request);
     } catch (error) {
       if (this.#database.settings.role === 'replica') {
@@ -88,9 +88,10 @@ class Promotion {
     return this.#node.upstreams.resolve(upstream);
   }
 
-  async #takeOver(successor: Successor): Promise<void> {
+  async #takeOver(request: UpdateDatabaseRequest, successor: Successor): Promise<void> {
     const before = await this.#askUpstream();
     this.#requireWritesEndAt(before, successor);
+    this.#requireBackupContinues(before, request);
     await this.#managed.update((current) => {
       const { snapshotSchedule: _schedule, delayMs: _delay, ...replication } = current.replication;
       return { ...current, replication: { ...replication, enabled: true } };
@@ -134,6 +135,17 @@ class Promotion {
     if (role !== 'primary' && !isSuccessor) {
       const hint = 'Let it follow the primary itself, with --replication-primary-host.';
       throw this.#refusal('its upstream is a replica, whose primary may still accept writes', hint);
+    }
+  }
+
+  /** The backup of the upstream ends with its writes, and would go on reporting that it is current. */
+  #requireBackupContinues({ backups: [backup] }: DatabaseStatus, { backupTo }: UpdateDatabaseRequest): void {
+    const hasChosen = (backupTo ?? this.#database.settings.backupTo) !== undefined || this.#node.backups.isConfigured;
+    if (backup !== undefined && !hasChosen) {
+      const reason = `its upstream is backed up to ${backup.target}, and this node makes no backup`;
+      throw new QuorateError('WRONG_ROLE', `${this.#database.name} was not promoted: ${reason}`, {
+        hint: 'Add --backup-to with a location, or with none for no backup. In a program, open the node with backup.to.',
+      });
     }
   }
 

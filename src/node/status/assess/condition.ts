@@ -196,11 +196,23 @@ function isReplicaWithoutUpstream({ role, state, replicator, inGroup }: Database
 }
 
 /** For a replica that follows nobody, and of whose group this node knows nothing. */
-function upstreamRiskOf({ database, state, inGroup }: DatabaseStatus): UnratedCondition {
-  const command = `quorate group join ${database}`;
-  return inGroup
-    ? { text: `${state}, and this node knows no primary of the group`, hint: '' }
-    : { text: `NO UPSTREAM: it gets no new data; to rejoin its group: ${command}`, hint: command };
+function upstreamRiskOf({ database, state, inGroup, replication }: DatabaseStatus): UnratedCondition {
+  if (inGroup) {
+    return { text: `${state}, and this node knows no primary of the group`, hint: '' };
+  }
+  if (replication === undefined) {
+    const command = `quorate group join ${database}`;
+    return { text: `NO UPSTREAM: it gets no new data; to rejoin its group: ${command}`, hint: command };
+  }
+  // A former primary knows its successor, but has no login there.
+  const login = replication.primaryUsername
+    ? ''
+    : ' --replication-primary-username USER --replication-primary-password-file FILE';
+  const command = `quorate database update ${database} --replication-enabled${login}`;
+  return {
+    text: `NOT FOLLOWING: it gets no new data; to follow ${replication.primaryHost}: ${command}`,
+    hint: command,
+  };
 }
 
 function hubRiskOf({ lastError, pendingTransactions }: NonNullable<DatabaseStatus['multi']>): UnratedCondition {
