@@ -43,6 +43,7 @@ import {
 import { commitNoticeDelayMs, lingerMs, maxMessageTraces } from './limits.ts';
 import { requireSnapshotIfPreferable } from './snapshot-export.ts';
 import type { AttachedReplica, ChannelListener, MessageChannel } from './types.ts';
+import { hasWithdrawalAfter, isSubscriber, withdrawnHistoryError } from './withdrawn-history.ts';
 
 /** Whose acknowledgement clients are waiting for. */
 export type AwaitedReplica = 'this' | 'others' | 'none';
@@ -308,13 +309,17 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     await this.#runSendLoop();
   }
 
-  /** Creates the direct path; undefined for replicas that do not support it, connect only at intervals, or cannot apply every operation. */
+  /**
+   * Creates the direct path; undefined for subscribers, and for replicas that do not support it, connect only at intervals, or cannot
+   * apply every operation.
+   */
   #createDirectPath(start: ExportStart): DirectPath | undefined {
     const { source, runtime, directAddress: address, directBudget: budget } = this.#options;
     // The writer does not check what it sends. Of later operations, it sends only a last chunk, which such a replica never reaches.
     const mayConnect =
       start.acceptsDirect === true && !this.hasRefreshSchedule && latestOperationOf(start) >= operationKinds.merge;
-    return address === undefined || source.offerDirect === undefined || !mayConnect
+    // After a direct connection, the stream goes back to the last acknowledgement, which a subscriber could put before a withdrawal.
+    return address === undefined || source.offerDirect === undefined || !mayConnect || isSubscriber(this.#options)
       ? undefined
       : new DirectPath({
           source,
@@ -344,11 +349,22 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     }
     const { durable, committed, between } = start;
     const from = await findCommonPosition(source, { durable, committed, between });
-    if (from.txId > 0) {
-      return from;
+    if (from.txId === 0) {
+      requireSnapshotIfPreferable(start.acceptsSnapshot, this.#options);
+      return genesisPosition(databaseId);
     }
-    requireSnapshotIfPreferable(start.acceptsSnapshot, this.#options);
-    return genesisPosition(databaseId);
+    if (await hasWithdrawalAfter(from.txId, this.#options, () => this.#keepAlive())) {
+      throw withdrawnHistoryError(from.txId);
+    }
+    return from;
+  }
+
+  /** Keeps the replica from giving up during a long start. The path is the only message that it accepts then. */
+  #keepAlive(): void {
+    if (this.#hasEnded) {
+      throw new QuorateError('CANCELLED', 'the replica has disconnected');
+    }
+    this.sendPath();
   }
 
   #startedMessage(protocol: number, from: LogPosition) {

@@ -29,6 +29,7 @@ import { checkPieceBytes, comparePieces, type FilePart } from './file-pieces.ts'
 import { checkPromisedTerm, negotiateProtocolVersion } from './handshake.ts';
 import { maxBackupSnapshots } from './limits.ts';
 import { SnapshotPacer } from './snapshot-pacer.ts';
+import { hasWithdrawalAfter } from './withdrawn-history.ts';
 
 /** Version of the snapshot format. */
 export const snapshotFormat = 1;
@@ -195,7 +196,7 @@ async function pace(sentBytes: number, pacing: Pacing, options: SnapshotExportOp
   await pacing.pacer.pauseForWriters();
 }
 
-/** The newest snapshot in a backup that this log continues, without being too long. */
+/** The newest snapshot in a backup that this log continues, without being too long or having withdrawn data. */
 async function findUsableBackupSnapshot(
   { backups }: ExportSnapshotRequest,
   options: SnapshotExportOptions,
@@ -205,7 +206,10 @@ async function findUsableBackupSnapshot(
     const isCommitted = position.txId <= source.positions().commit;
     if (isCommitted && (await hasPosition(source, position))) {
       const logBytes = source.tipBytes() - (await source.bytesAt(position.txId));
-      return isSlowerThanSnapshot(logBytes, options) ? undefined : position;
+      const isUseless =
+        isSlowerThanSnapshot(logBytes, options) ||
+        (await hasWithdrawalAfter(position.txId, options, () => throwIfCancelled(options.signal)));
+      return isUseless ? undefined : position;
     }
   }
   return undefined;

@@ -122,6 +122,36 @@ for (const [what, definition] of Object.entries(withdrawals)) {
   });
 }
 
+test('a subscriber that was away gets the current rows instead of a log with withdrawn ones', async () => {
+  await createShop('away');
+  await command('publication', 'create', 'away', 'eu', '--table', 'customer');
+  const from = ['--from', `127.0.0.1:${server.port}/away`, '--from-password', adminPassword, '--publication', 'eu'];
+  await command('subscription', 'create', 'away-copy', ...from);
+  const client = await server.client();
+  const isOnDisk = (name: string) =>
+    globSync(`${server.directory}/databases/away-copy/**`, { withFileTypes: true })
+      .filter((entry) => entry.isFile())
+      .some(({ parentPath, name: file }) => readFileSync(`${parentPath}/${file}`).includes(name));
+
+  const token = await currentToken('away-copy');
+  await client.unloadDatabase('away-copy');
+  await addCustomer('away', 'Ada');
+  await untilNames('away-eu', 'Ada');
+  await client.loadDatabase('away-copy');
+  await untilNames('away-copy', 'Ada');
+  assert.equal(await firstChanges('away-copy', { after: token }), 'c Ada', 'without a withdrawal, it gets the log');
+
+  await client.unloadDatabase('away-copy');
+  await addCustomer('away', 'Withdrawn');
+  await untilNames('away-eu', 'Ada,Withdrawn');
+  await command('publication', 'change', 'away', 'eu', '--table', 'customer where length(name) = 3');
+  await addCustomer('away', 'Zoe');
+  await client.loadDatabase('away-copy');
+  await untilNames('away-copy', 'Ada,Zoe');
+  await client.unloadDatabase('away-copy');
+  assert.deepEqual([isOnDisk('Zoe'), isOnDisk('Withdrawn')], [true, false]);
+});
+
 test('a withdrawal that takes several transactions is hidden up to the last one', async () => {
   await createShop('large');
   await server.execute(

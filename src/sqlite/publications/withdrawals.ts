@@ -1,6 +1,6 @@
 /**
  * Recognizes the records in which a publication withdraws rows, columns or tables. The log up to such a record has values that are no longer
- * published, so change streams do not pass it.
+ * published, so change streams and subscribers that connect do not pass it.
  */
 import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { markerIdBytes, rowItems } from '../encoding/operation-format.ts';

@@ -356,6 +356,22 @@ test('a write to a column that is no longer published is refused, and only the h
   );
 });
 
+test('conflicts leave the publication and its subscribers with the column whose values they have', () => {
+  using region = new Region(customers);
+  const { shop, publication } = region;
+  const [subscriber] = region.subscribers as [MergeNode];
+  const counts = () =>
+    [shop, publication, subscriber].map((node) => select(node, 'SELECT id FROM quorate_conflicts').length);
+  region.write(subscriber, 'UPDATE customer SET name = 8 WHERE id = 1');
+  region.write(shop, 'UPDATE customer SET name = 9 WHERE id = 1');
+  region.exchange(subscriber);
+  assert.deepEqual(counts(), [1, 1, 1]);
+  const customer = { name: 'customer', columns: ['id', 'region', 'code'], where: "region = 'eu'" };
+  publication.pull(shop, withSubscriberTables('shop-eu', { source: 'shop', tables: [customer] }));
+  region.exchange(subscriber);
+  assert.deepEqual(counts(), [1, 0, 0]);
+});
+
 test('the deletion of a row that is no longer published is refused, and only the hub shows it', () => {
   using region = new Region(customers);
   const { shop } = region;
