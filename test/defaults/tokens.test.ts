@@ -94,8 +94,43 @@ test('tokens are listed after a restart, also those that a replica was asked for
   assert.equal(await read(restarted, unrecorded, 'acme'), 'UNAUTHENTICATED');
 });
 
-async function tokenOfLogin({ httpUrl }: ServerProcess): Promise<CreateTokenResponse> {
-  const body = JSON.stringify({ user: 'admin', password: adminPassword });
+test('a follower ends the grants and scopes on a database of its own, but not on a copy', async (t) => {
+  const fixture = new ServerFixture(t);
+  const primary = await fixture.start('primary');
+  await createDatabase(primary, 'shared');
+  const { run } = await loggedIn(fixture.root, primary.port, adminPassword);
+  const password = 'a password of a user';
+  await run(['user', 'create', 'ada', '--new-password', password, '--grant', 'read:acme,read:shared']);
+  const flags = [...follow(primary), '--replication-exclude', 'acme'];
+  let follower = await fixture.start('follower', ...flags);
+  await until('the follower has its users', () => follower.client().then(Boolean, () => false));
+  await createDatabase(follower, 'acme');
+  const ada = await tokenOfLogin(follower, { user: 'ada', password });
+  const scoped = await tokenFor(primary, 'acme');
+  const reads = () => Promise.all([ada, scoped].map((token) => read(follower, token, 'acme')));
+  assert.deepEqual(await reads(), ['ok', 'ok']);
+
+  await (await follower.client()).deleteDatabase('acme');
+  await createDatabase(follower, 'acme');
+  assert.deepEqual(await reads(), ['PERMISSION_DENIED', 'PERMISSION_DENIED']);
+  await follower.stop();
+  follower = await fixture.start('follower', ...flags);
+  assert.deepEqual(await reads(), ['PERMISSION_DENIED', 'PERMISSION_DENIED']);
+  assert.equal(await read(follower, await tokenFor(primary, 'acme'), 'acme'), 'ok');
+  await run(['user', 'revoke', 'ada', 'read', 'acme']);
+  await run(['user', 'grant', 'ada', 'read', 'acme']);
+  await until('the new grant counts', async () => (await read(follower, ada, 'acme')) === 'ok');
+
+  await until('the copy is there', async () => (await read(follower, ada, 'shared')) === 'ok');
+  await (await follower.client()).deleteDatabase('shared');
+  await until('the copy is back', async () => (await read(follower, ada, 'shared')) === 'ok');
+});
+
+async function tokenOfLogin(
+  { httpUrl }: ServerProcess,
+  login = { user: 'admin', password: adminPassword },
+): Promise<CreateTokenResponse> {
+  const body = JSON.stringify(login);
   return (await (await fetch(`${httpUrl}/v1/login`, { method: 'POST', body })).json()) as CreateTokenResponse;
 }
 

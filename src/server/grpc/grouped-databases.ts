@@ -109,11 +109,11 @@ export async function deleteEverywhere({ node }: Context, name: string): Promise
     await forgetGrantsInCluster(node, name);
     return pending;
   }
-  const isReplica = databases.find(name)?.specification.upstream !== undefined;
+  const upstream = databases.find(name)?.specification.upstream;
   await backupExpiry.recordDeletion(name, () => databases.delete(name));
   await groups?.announceCollections();
   // The upstream of a replica lives on, perhaps on another node with the same users.
-  await (isReplica ? security.forgetDatabase(name) : forgetGrantsInCluster(node, name));
+  await (upstream === undefined ? forgetGrantsInCluster(node, name) : security.forgetDatabase(name, upstream));
   return [];
 }
 

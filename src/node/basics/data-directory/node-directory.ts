@@ -51,6 +51,7 @@ export interface NodeIdentity {
  *     format            version of the folder; missing in folders of Quorate 0.1.0
  *     node.json         its identity
  *     token-keys.json   sign the tokens it issues
+ *     ended-grants.json databases that it has deleted while it had the users of another server
  *     admin-password    hash of the administrator password that the options had last
  *     initial-admin-password   the administrator password, if `quorate server` has generated one
  *     audit/            the audit log of administrative actions
@@ -163,6 +164,10 @@ export class NodeDirectory implements Disposable {
 
   get tokenKeyPath(): string {
     return path.join(this.#root, 'token-keys.json');
+  }
+
+  get localDeletionsPath(): string {
+    return path.join(this.#root, 'ended-grants.json');
   }
 
   get adminPasswordPath(): string {

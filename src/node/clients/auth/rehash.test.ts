@@ -36,6 +36,7 @@ async function nodeWithOldHash() {
       keyPath: path.join(directory, 'keys'),
       auditPath: path.join(directory, 'audit'),
       adminPasswordPath: path.join(directory, 'admin-password'),
+      localDeletionsPath: path.join(directory, 'ended-grants.json'),
       systemDatabase: () => database,
       isCatchingUp: () => false,
       history: { record() {} },

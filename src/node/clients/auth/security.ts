@@ -4,10 +4,12 @@ import type { RelayedUser, TokenUse } from '../../../proto/interface.ts';
 import { type Runtime, Schedule, type Timer, type Timers } from '../../../runtime/interface.ts';
 import type { NodeIdentity } from '../../basics/data-directory/node-directory.ts';
 import type { NodeHistory } from '../../basics/history/node-history.ts';
+import type { NodeAddress } from '../../basics/settings/follow-settings.ts';
 import type { SecurityLimits } from '../../basics/settings/node-options.ts';
 import { retryIfDiskRefusesWrites } from '../../basics/tasks/storage-retry.ts';
 import { AuditLog } from './audit-log.ts';
 import type { Authenticator, Identity, Login } from './authenticator.ts';
+import { LocalDeletions } from './local-deletions.ts';
 import { LoginCodes, throwInvalidLoginCode } from './login-codes.ts';
 import { PasswordAuthenticator } from './password-authenticator.ts';
 import { AppliedAdminPassword, PasswordCache } from './passwords.ts';
@@ -49,6 +51,8 @@ interface SecurityOptions {
   readonly auditPath: string;
   /** File with the hash of the administrator password that was last set in the options. */
   readonly adminPasswordPath: string;
+  /** File with the deletions that could not be recorded in the system database. */
+  readonly localDeletionsPath: string;
   /** The system database; undefined while it is not open. */
   readonly systemDatabase: () => Database | undefined;
   /** Whether the system database may still lack users and keys that its primary has. */
@@ -69,20 +73,20 @@ export class Security implements Disposable {
   readonly limits: SecurityLimits;
   readonly loginCodes: LoginCodes;
   readonly #options: SecurityOptions;
-  readonly #userDirectory: UserDirectory;
+  readonly #userDirectory: LocalDeletions;
   readonly #clusterUsers: ClusterUsers;
   readonly #keys: TokenKeys;
   readonly #tokens: TokenRegistry;
   readonly #tokenRecords: TokenRecords;
   #startRetry: Timer | undefined;
 
-  private constructor(options: SecurityOptions, keys: TokenKeys, audit: AuditLog) {
+  private constructor(options: SecurityOptions, keys: TokenKeys, userDirectory: LocalDeletions, audit: AuditLog) {
     const { runtime, limits, node } = options;
     this.#options = options;
     this.limits = limits;
     this.#keys = keys;
     this.audit = audit;
-    this.#userDirectory = new UserDirectory(options.systemDatabase);
+    this.#userDirectory = userDirectory;
     this.permissionWatch = new StreamWatch(runtime.timers);
     this.loginCodes = new LoginCodes(runtime);
     const users = new ClusterUsers(this.#userDirectory, options.clusterSecret);
@@ -123,8 +127,11 @@ export class Security implements Disposable {
   static open(options: SecurityOptions): Security {
     const { runtime, node, limits, keyPath, auditPath } = options;
     const keys = TokenKeys.open(keyPath, runtime);
-    const { auditFileBytes: maxFileBytes, auditFiles: maxFiles } = limits;
-    return new Security(options, keys, AuditLog.open({ directory: auditPath, runtime, node, maxFileBytes, maxFiles }));
+    const { auditFileBytes: maxFileBytes, auditFiles: maxFiles, maxTokenTtlMs } = limits;
+    const users = new UserDirectory(options.systemDatabase);
+    const userDirectory = LocalDeletions.open({ users, path: options.localDeletionsPath, runtime, maxTokenTtlMs });
+    const audit = AuditLog.open({ directory: auditPath, runtime, node, maxFileBytes, maxFiles });
+    return new Security(options, keys, userDirectory, audit);
   }
 
   /** Sets the secret of the cluster, which the first node of a bucket has only once its start is accepted. */
@@ -346,12 +353,19 @@ export class Security implements Disposable {
   }
 
   /**
-   * Ends the grants and scopes on a deleted database, so that none of them applies to a new one with the same name. Does nothing on a
-   * replica of `systemdb`.
+   * Ends the grants and scopes on a deleted database, so that none of them applies to a new one with the same name. A server that
+   * follows the one with the users ends them only for itself. Another member of the group of `systemdb` leaves it to the primary.
+   * @param upstream what the database has followed. A copy from the server with the users keeps the grants of its original.
    */
-  async forgetDatabase(name: string): Promise<void> {
-    if (this.#options.systemDatabase()?.settings.role === 'primary') {
-      await this.users.forgetDatabase(name);
+  async forgetDatabase(name: string, upstream?: NodeAddress): Promise<void> {
+    const { role, group, replication } = this.#options.systemDatabase()?.settings ?? {};
+    if (role === 'primary') {
+      return await this.users.forgetDatabase(name);
+    }
+    const { host, port } = replication?.upstream ?? {};
+    const hasOriginalWithUsers = upstream !== undefined && upstream.host === host && upstream.port === port;
+    if (role === 'replica' && group === undefined && !hasOriginalWithUsers) {
+      this.#userDirectory.record(name);
     }
   }
 

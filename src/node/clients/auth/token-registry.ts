@@ -222,8 +222,11 @@ export class TokenRegistry {
   }
 
   /** The scope of a token without the databases that were deleted since; undefined if it has no scope. */
-  currentScope({ scope }: TokenClaims): readonly Grant[] | undefined {
-    return scope?.filter(({ database, databaseId }) => databaseId === this.#databaseId(database));
+  currentScope({ scope, issuedAtMs }: TokenClaims): readonly Grant[] | undefined {
+    return scope?.filter(({ database, databaseId }) => {
+      const deletedHereAtMs = this.#options.users.current().deletedHereAtMs?.get(database) ?? -Infinity;
+      return databaseId === this.#databaseId(database) && issuedAtMs > deletedHereAtMs;
+    });
   }
 
   #databaseId(name: string): number {

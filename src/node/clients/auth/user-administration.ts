@@ -264,7 +264,8 @@ export class UserAdministration {
 
   /** @throws QuorateError USER_NOT_FOUND */
   async grant(name: string, { database, permission }: Grant): Promise<StoredUser> {
-    if (this.require(name).grants.length >= maxGrants) {
+    const { grants } = this.require(name);
+    if (grants.length >= maxGrants) {
       throw new QuorateError('OVERLOADED', `${name} has reached the limit of ${maxGrants} permissions`, {
         hint: 'Grant it on all databases (*), or revoke other permissions.',
       });
@@ -280,7 +281,15 @@ export class UserAdministration {
       parameters: [name, database, permission, Math.floor(this.#options.runtime.clock.nowMs())],
     };
     const sql = 'INSERT INTO permissions SELECT name, ?, ? FROM users WHERE name = ? ON CONFLICT DO NOTHING';
-    await this.#transact([purge, recordTime, { sql, parameters: [database, permission, name] }]);
+    // A promoted server still stores the grants that it has ended only for itself. Such a one must begin anew.
+    const hasEndedHere =
+      this.#options.users.current().deletedHereAtMs?.has(database) === true &&
+      !grants.some((held) => held.database === database && held.permission === permission);
+    const removeEnded = {
+      sql: 'DELETE FROM permissions WHERE user = ? AND database = ? AND permission = ? AND ?',
+      parameters: [name, database, permission, Number(hasEndedHere)],
+    };
+    await this.#transact([removeEnded, purge, recordTime, { sql, parameters: [database, permission, name] }]);
     return this.require(name);
   }
 

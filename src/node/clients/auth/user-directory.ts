@@ -118,7 +118,7 @@ export interface StoredKey {
 }
 
 /** All users, keys and revoked tokens at one point in time. */
-interface UserList {
+export interface UserList {
   /** Version of the tables; see `systemTables`. */
   readonly version: number;
   readonly users: ReadonlyMap<string, StoredUser>;
@@ -132,6 +132,8 @@ interface UserList {
   readonly databaseIds: ReadonlyMap<string, number>;
   /** The highest of these ids. */
   readonly lastDatabaseId: number;
+  /** When this server has deleted databases without being able to change `systemdb`, in milliseconds since 1970, by name. */
+  readonly deletedHereAtMs?: ReadonlyMap<string, number>;
 }
 
 /** Provides the current users. @throws QuorateError UNAVAILABLE while they are not loaded */

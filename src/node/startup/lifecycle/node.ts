@@ -215,6 +215,7 @@ export class Node implements AsyncDisposable {
       keyPath: directory.tokenKeyPath,
       auditPath: directory.auditPath,
       adminPasswordPath: directory.adminPasswordPath,
+      localDeletionsPath: directory.localDeletionsPath,
       systemDatabase: () => this.#users?.openDatabase,
       isCatchingUp: () => this.#mode.isJoining || isCatchingUp(this.#users),
     });
