@@ -99,7 +99,11 @@ test('a hub accepts members with names of their own, refuses those that were rem
   assert.equal(multi?.lastError?.code, 'PERMISSION_DENIED');
   assert.match(multi?.lastError?.hint ?? '', /quorate multi leave/);
 
-  await member.client.multi.leave('shop');
+  await until('the member knows that it is removed', async () => {
+    return (await member.run('shop', 'SELECT name FROM quorate_members'))?.length === 0;
+  });
+  await assert.rejects(member.client.multi.leave('shop'), { message: /lacks 1 transaction/, hint: /--force/ });
+  await member.client.multi.leave('shop', true);
   assert.equal((await stateOf('shop'))?.multi, undefined);
   await member.run('shop', 'CREATE TABLE own (id INTEGER PRIMARY KEY)');
   assert.deepEqual(await member.run('shop', 'SELECT name FROM item'), [['Cup'], ['Pot']]);

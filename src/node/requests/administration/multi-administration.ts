@@ -375,7 +375,7 @@ async function requireMerged(node: Node, database: Database, hubName: string): P
   for (;;) {
     const member = await readMemberName(database);
     if (member === undefined) {
-      return;
+      return await requireNothingLeftBehind(node, database, hubName);
     }
     const count = await countPending(database, () => databases.require(hubName), connection).catch((error: unknown) => {
       if (isForkedMemberError(error)) {
@@ -392,6 +392,23 @@ async function requireMerged(node: Node, database: Database, hubName: string): P
     }
     await runtime.timers.sleep(pollIntervalMs);
   }
+}
+
+/** @throws QuorateError UNAVAILABLE if the hub has removed a member before it had all its transactions */
+async function requireNothingLeftBehind({ databases }: Node, database: Database, hubName: string): Promise<void> {
+  const { name, databaseId = new Uint8Array() } = database;
+  const pending = new PendingCount(database);
+  await pending.update(await databases.require(hubName).merging.lastMergedOf(databaseId));
+  if (pending.transactions > 0) {
+    throw new QuorateError('UNAVAILABLE', `the hub has removed this member, but ${lacksText(pending.transactions)}`, {
+      hint: `Only this database has these writes. To keep it as an ordinary one: quorate multi leave ${name} --force`,
+      details: { pendingTransactions: pending.transactions },
+    });
+  }
+}
+
+function lacksText(pending: number): string {
+  return `lacks ${pending} ${pending === 1 ? 'transaction' : 'transactions'} of this member`;
 }
 
 /** Asks the hub what it has merged, and counts the transactions after that. */
@@ -419,10 +436,9 @@ function leaveRefusedError(
   { member, pending, cause }: LeaveObstacle,
 ) {
   const hubDatabase = databases.find(hubName)?.settings?.replication.upstream?.database ?? name;
-  const unit = pending === 1 ? 'transaction' : 'transactions';
   const problems = [
     ...(cause === undefined ? [] : [`the hub cannot be reached (${cause.message})`]),
-    ...(pending === 0 ? [] : [`the hub lacks ${pending} ${unit} of this member`]),
+    ...(pending === 0 ? [] : [`the hub ${lacksText(pending)}`]),
   ];
   return new QuorateError('UNAVAILABLE', problems.join(', and '), {
     cause,
