@@ -78,7 +78,7 @@ export class DatabaseGauges {
     return this.#components.positions.get('partial') > 0;
   }
 
-  /** Whether this is a collection or a copy of a publication that lacks rows, because they are still being copied. */
+  /** Whether this is a collection, a publication or a subscriber that lacks rows, because they are still being copied. */
   get isIncomplete(): boolean {
     return this.#components.positions.get('partial') === 2;
   }

@@ -412,7 +412,7 @@ export class Database implements AsyncDisposable {
     return this.databaseId;
   }
 
-  /** Call this before a user's read. @throws QuorateError UNAVAILABLE while a subscriber or a collection still copies its rows */
+  /** Call this before a user's read. @throws QuorateError UNAVAILABLE while a publication, subscriber or collection still copies its rows */
   requireComplete(): void {
     this.#positions.requireComplete();
   }

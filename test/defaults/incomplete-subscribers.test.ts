@@ -1,4 +1,4 @@
-/** Subscribers and collections answer no read with a part of their rows. */
+/** Publications, subscribers and collections answer no read with a part of their rows. */
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { test } from 'node:test';
@@ -29,7 +29,7 @@ function replicationOf({ port }: ServerProcess, primaryDatabase: string) {
   return { enabled: true, primaryHost: '127.0.0.1', primaryPort: port, primaryDatabase, ...login };
 }
 
-test('subscribers refuse reads until the first copy is complete, but not during a later verification', async (t) => {
+test('a publication and its subscribers refuse reads until the first copy is complete, but not during a later verification', async (t) => {
   const fixture = new ServerFixture(t);
   const [source, subscriber] = await Promise.all([startShop(fixture), fixture.start('subscriber')]);
   const client = await source.client();
@@ -40,6 +40,12 @@ test('subscribers refuse reads until the first copy is complete, but not during 
   });
   // Without its source, the publication stays in the middle of its copy.
   await client.unloadDatabase('shop');
+  await assert.rejects(source.query('shop-eu', countRows), incomplete);
+  await client.unloadDatabase('shop-eu');
+  await client.loadDatabase('shop-eu');
+  await assert.rejects(source.query('shop-eu', countRows), incomplete);
+  const listed = await command(fixture, source, 'publication', 'list', 'shop');
+  assert.deepEqual([listed.exitCode, /shop-eu .* still copying/.test(listed.stderr)], [0, true]);
   const replication = replicationOf(source, 'shop-eu');
   await (await subscriber.client()).createDatabase({ database: 'shop', role: 'replica', replication });
   await subscriber.until('shop', ({ publication }) => publication?.isIncomplete === true);
@@ -66,6 +72,7 @@ test('subscribers refuse reads until the first copy is complete, but not during 
   });
   while (!isVerified) {
     assert.equal(Number((await subscriber.query('shop', countRows))[0]?.[0]), rowCount);
+    assert.equal(Number((await source.query('shop-eu', countRows))[0]?.[0]), rowCount);
   }
   assert.equal((await verification).exitCode, 0);
 });

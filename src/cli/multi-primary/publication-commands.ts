@@ -6,6 +6,7 @@ import { type ColumnList, parseColumnList, parsePublishedTable, subscriberTables
 import { type CommandContext, collect, onServer } from '../command-context.ts';
 import { waitForPublication } from '../databases/replica-wait.ts';
 import { printDatabase } from '../status/status-text.ts';
+import { writeProblems } from '../terminal/output.ts';
 import { renderTable } from '../terminal/text-table.ts';
 import { query } from './conflict-commands.ts';
 import { findColumns } from './merged-tables.ts';
@@ -119,7 +120,16 @@ function addList(group: Command, context: CommandContext): void {
   const command = group.command('list <database>').description('List the publications of a database on this server.');
   onServer(context, command, {}, ['publication list shop']).run(async ({ client, json }, source: string) => {
     const { databases } = await client.status();
-    const names = databases.filter(({ publication }) => publication?.source === source).map(({ database }) => database);
+    const publications = databases.filter(({ publication }) => publication?.source === source);
+    const names: string[] = [];
+    for (const { database, publication } of publications) {
+      if (publication?.isIncomplete) {
+        // It refuses reads, also of its definition.
+        writeProblems(context.streams, [`${database} is not listed, because it is still copying its rows`]);
+      } else {
+        names.push(database);
+      }
+    }
     const sql = `SELECT "table", columns, through, "where" FROM quorate_publication ORDER BY "table"`;
     const lists = await Promise.all(names.map(async (name) => ({ name, ...(await query(client, name, sql)) })));
     const rows = lists.flatMap(({ name, rows: tables }) =>

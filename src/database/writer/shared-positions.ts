@@ -375,7 +375,7 @@ export class SharedPositions {
     this.requireComplete();
   }
 
-  /** Refuses to read a subscriber or a collection that lacks rows. @throws QuorateError UNAVAILABLE */
+  /** Refuses to read a publication, subscriber or collection that lacks rows. @throws QuorateError UNAVAILABLE */
   requireComplete(): void {
     if (this.get('partial') === 2) {
       throw new QuorateError('UNAVAILABLE', 'this database is still copying its rows, so results would be incomplete', {

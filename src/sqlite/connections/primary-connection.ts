@@ -28,7 +28,7 @@ import { initializeOrClose } from '../files/database-file.ts';
 import type { PrimaryOptions } from '../files/primary-options.ts';
 import { openForWriting, WritingConnection } from '../files/writing-connection.ts';
 import { ClientRules } from '../merge/client-rules.ts';
-import { isCollectionCopying } from '../merge/hub-change-applier.ts';
+import { isCopyingRows } from '../merge/hub-change-applier.ts';
 import { readMultiPart } from '../merge/part.ts';
 import { PrivateSchema } from '../merge/private-schema.ts';
 import { encodeKeyedTransaction, IdempotencyKeys, type KeyedTransaction } from '../operations/idempotency-keys.ts';
@@ -167,12 +167,11 @@ export class PrimaryConnection extends WritingConnection {
     return this.#catalogue.current.rows.hash;
   }
 
-  /** Whether this is a collection that lacks rows, because it is still copying them from a source. */
+  /** Whether this is a publication or a collection that lacks rows, because it is still copying them from a source. */
   get isIncomplete(): boolean {
-    const isCollection = this.multiPrimaryRole?.kind === 'collection';
-    return (
-      isCollection && withErrorsOf(this.#db, () => isCollectionCopying({ db: this.#db, catalogue: this.#catalogue }))
-    );
+    const kind = this.multiPrimaryRole?.kind;
+    const hasSource = kind === 'publication' || kind === 'collection';
+    return hasSource && withErrorsOf(this.#db, () => isCopyingRows({ db: this.#db, catalogue: this.#catalogue }));
   }
 
   /** Whether the database has no content of clients. */

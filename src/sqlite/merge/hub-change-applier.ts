@@ -658,8 +658,8 @@ export function prepareIsCopyingQuery(db: DatabaseSync): StatementSync | undefin
   return publicationSource(db) === undefined ? undefined : db.prepare(isCopyingSql);
 }
 
-/** Whether a collection is still copying the rows of a source. */
-export function isCollectionCopying({ db, catalogue }: Pick<MergeConnection, 'db' | 'catalogue'>): boolean {
+/** Whether a publication or a collection is still copying the rows of a source. */
+export function isCopyingRows({ db, catalogue }: Pick<MergeConnection, 'db' | 'catalogue'>): boolean {
   return catalogue.current.tables.has(publicationTable) && db.prepare(isCopyingSql).get() !== undefined;
 }
 

@@ -134,9 +134,10 @@ function publicationStatus(
     sources: sources.map(statusOf),
     lastError: toErrorInfo(error && toDatabaseFailure(error, nowMs)),
   });
+  const isIncomplete = openDatabase?.gauges.isIncomplete ?? false;
   if (publication !== undefined) {
     // A subscriber whose backup was restored can have the name of the source.
-    return statusOf(publication.source === name ? { ...publication, source: '' } : publication);
+    return { ...statusOf(publication.source === name ? { ...publication, source: '' } : publication), isIncomplete };
   }
   if (!isPartial) {
     return undefined;
@@ -147,7 +148,7 @@ function publicationStatus(
   return {
     ...unknown,
     source: kind === 'member' ? '' : sources.filter((source) => source !== name).join(', '),
-    isIncomplete: openDatabase?.gauges.isIncomplete ?? false,
+    isIncomplete,
     sources: kind === 'collection' ? sources.map((source) => ({ source, ...unknown })) : [],
   };
 }

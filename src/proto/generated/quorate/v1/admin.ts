@@ -524,7 +524,7 @@ export interface PublicationStatus {
   sources: PublicationStatus[];
   /** Committed transactions of the other database that this one lacks. */
   lagTransactions: number;
-  /** Only for a subscriber: it lacks rows, because it shows a moment at which the publication was still copying them. */
+  /** It lacks rows and refuses reads, because it is still copying them, or shows a moment at which its publication was. */
   isIncomplete: boolean;
 }
 
