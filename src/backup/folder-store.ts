@@ -1,5 +1,6 @@
+import path from 'node:path';
 import { QuorateError } from '../errors/interface.ts';
-import { FileArchive, type Timers } from '../runtime/interface.ts';
+import { FileArchive, fileState, findAbsentMount, resolveLinks, type Timers } from '../runtime/interface.ts';
 import type { ListOptions, ObjectStore, StoredObject } from './types.ts';
 
 /** Time limit for an operation, because a network file system may never answer. */
@@ -29,6 +30,7 @@ interface Selection extends ListOptions {
 /** Objects as files in a folder, which can be on a network file system. */
 export class FolderStore implements ObjectStore {
   readonly name: string;
+  readonly #folder: string;
   readonly #files: FileArchive;
   readonly #timers: Timers;
   /** Operations that exceeded the time limit and still run. Each of them blocks one of the few threads for files. */
@@ -36,6 +38,7 @@ export class FolderStore implements ObjectStore {
 
   constructor(name: string, folder: string, timers: Timers) {
     this.name = name;
+    this.#folder = path.resolve(folder);
     this.#files = new FileArchive(folder);
     this.#timers = timers;
   }
@@ -70,6 +73,23 @@ export class FolderStore implements ObjectStore {
 
   deleteFolder(prefix: string, signal?: AbortSignal): Promise<void> {
     return this.#run(signal, () => this.#files.removeFolder(fileOf(prefix.slice(0, -1))));
+  }
+
+  /** The folder itself may be missing, as it is before a first start. This blocks the thread, so call it after the store has answered. */
+  requirePresence(): void {
+    const folder = resolveLinks(this.#folder);
+    const mountPoint = findAbsentMount(folder);
+    if (mountPoint !== undefined) {
+      throw new QuorateError('BACKUP_UNAVAILABLE', `${this.name} is on ${mountPoint}, which is not mounted`, {
+        hint: 'Mount it, or remove it from /etc/fstab.',
+      });
+    }
+    const parent = path.dirname(folder);
+    if (fileState(parent) === undefined) {
+      throw new QuorateError('BACKUP_UNAVAILABLE', `${this.name} is in ${parent}, which does not exist`, {
+        hint: 'Check backup-to, and mount its volume. If this location is new, create that folder.',
+      });
+    }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {}

@@ -34,6 +34,8 @@ export interface ObjectStore extends AsyncDisposable {
   delete(key: string, signal?: AbortSignal): Promise<void>;
   /** Removes what is left below a prefix, which ends with `/`, after its objects. Only for stores whose folders outlast their objects. */
   deleteFolder?(prefix: string, signal?: AbortSignal): Promise<void>;
+  /** Only for stores that look empty while they are absent. @throws QuorateError BACKUP_UNAVAILABLE if there is a sign of that */
+  requirePresence?(): void;
 }
 
 export interface ListOptions {

@@ -1,5 +1,6 @@
 /** Other ways to a file than its path: hard links, mounts and open descriptors. Only Linux lists the last two; see proc(5). */
 import fs from 'node:fs';
+import path from 'node:path';
 import { ifPossible } from './machine.ts';
 
 export function hasHardLinks(filePath: string): boolean {
@@ -14,6 +15,22 @@ export function isMountPoint(realPath: string): boolean {
   const escaped = realPath.replaceAll(/[ \t\n\\]/g, (blank) => `\\${blank.charCodeAt(0).toString(8).padStart(3, '0')}`);
   const lines = ifPossible(() => fs.readFileSync('/proc/self/mountinfo', 'utf8').split('\n')) ?? [];
   return lines.some((line) => line.split(' ')[mountPointField] === escaped);
+}
+
+/**
+ * The mount point at or above a path that the machine is configured to have, but where nothing is mounted now.
+ * @param realPath without symbolic links
+ * @param table a file in the format of fstab(5)
+ */
+export function findAbsentMount(realPath: string, table = '/etc/fstab'): string | undefined {
+  const lines = ifPossible(() => fs.readFileSync(table, 'utf8').split('\n')) ?? [];
+  const unescaped = (field: string) =>
+    field.replaceAll(/\\([0-7]{3})/g, (_escape, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
+  // The pattern leaves out `/`, which is not listed as mounted in a chroot.
+  return lines
+    .flatMap((line) => /^\s*[^#\s]\S*\s+(\/\S+)/.exec(line)?.[1] ?? [])
+    .map((field) => path.resolve(unescaped(field)))
+    .find((point) => `${realPath}/`.startsWith(`${point}/`) && !isMountPoint(point));
 }
 
 /** An open descriptor of a file. */

@@ -11,7 +11,7 @@ export { BoundedCache } from './bounded-cache.ts';
 export { unpooledCopy, unslicedCopy } from './compact-copies.ts';
 export { type FastPath, fastPathsVariable, isFastPathOn } from './fast-paths.ts';
 export { inheritOwner, inheritOwnerRecursively, withInheritedOwner } from './file-owners.ts';
-export { hasHardLinks, isMountPoint, usersOfFile } from './file-users.ts';
+export { findAbsentMount, hasHardLinks, isMountPoint, usersOfFile } from './file-users.ts';
 export { folderIdentity, isSameFolder } from './folder-identity.ts';
 export { FoldingLogger } from './folding-logger.ts';
 export { HeldFile } from './held-file.ts';

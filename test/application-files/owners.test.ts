@@ -33,7 +33,7 @@ const write = (file: string) => `const db = new Database('${file}').exec("${inse
 
 test('files, copies, backups and restores of root belong to the owner of their folder', asRoot, async (t) => {
   const { place, home } = workplaceOfUser(t);
-  const backup = `file://${home}/backups/daily`;
+  const backup = `file://${home}/backups`;
   const env = { QUORATE_BACKUP_TO: backup };
   const copies = `await db.backup('home/copy.db'); db.exec("VACUUM INTO 'home/vacuumed.db'").close()`;
   assert.equal((await place.run(`${write('home/app.db')} ${copies}`, { env })).end, 0);

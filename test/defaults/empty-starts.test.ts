@@ -287,3 +287,18 @@ test('an empty node begins no cluster beside backups, but joins one', async (t) 
   await fixture.start('first', flag, '--join');
   await fixture.start('second', flag, '--join');
 });
+
+test('nothing starts empty while the volume of its backups is absent', async (t) => {
+  const place = new Workplace(t);
+  const env = { QUORATE_BACKUP_TO: pathToFileURL(place.file('volume/backups')).href };
+  assert.equal(await addNote(place, 'disk/app.db', 'a', env), 'a');
+  loseDisk(place);
+  fs.renameSync(place.file('volume'), place.file('away'));
+  const refusal = /volume, which does not exist/;
+  assert.match(await addNote(place, 'disk/app.db', 'b', env), refusal);
+  fs.symlinkSync('volume/backups', place.file('backups'));
+  await assert.rejects(Quorate.open({ directory: place.file('library'), backup: { to: place.backupUrl } }), refusal);
+  await assert.rejects(new ServerFixture(t).start('server', `--backup-to=${env.QUORATE_BACKUP_TO}`), refusal);
+  fs.renameSync(place.file('away'), place.file('volume'));
+  assert.equal(await addNote(place, 'disk/app.db', 'b', env), 'a,b');
+});

@@ -91,6 +91,7 @@ export class UploadGuard implements Disposable {
       const store = await targetStores.open(target);
       const listing = hasCommitLog(store, AbortSignal.any([signal, this.#closing.signal]));
       const hasLog = await inTime(runtime.timers, startTimeoutMs, listing, () => silenceError(store));
+      store.requirePresence?.();
       if (hasLog && (await this.#hasCoordinator(store, signal))) {
         throw foreignCoordinatorError(store);
       }
