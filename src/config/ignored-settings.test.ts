@@ -53,3 +53,17 @@ test('a server refuses the variables of one database, which would suggest a dela
   }
   refuseDatabaseVariables({ env: { QUORATE_REPLICATION_ENABLED: 'true' }, files: nodeFileSystem });
 });
+
+test('a server with settings of backups or of a bucket must say where they go', () => {
+  for (const flags of [{ 'backup-retention': '7d' }, { 'backup-key-file': '/key' }]) {
+    assert.throws(() => check(flags), refusal(/without backup-to/));
+    check({ ...flags, 'backup-to': 'none' });
+  }
+  check({ 'backup-key-file': '/key', 'seed-from': 'file:///backups' });
+  assert.throws(() => check({ 'backup-interval': '1s', 'seed-from': 'file:///backups' }), refusal(/without backup-to/));
+  const bucket = { 'backup-to': 'file:///backups', 'bucket-acks': 'bucket' };
+  assert.throws(() => check(bucket), refusal(/without the coordinator bucket/));
+  check({ ...bucket, coordinator: 'bucket' });
+  check({ ...bucket, coordinator: 'none' });
+  check({}, { QUORATE_BUCKET_MUST_EXIST: 'false' });
+});

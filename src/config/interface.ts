@@ -19,7 +19,13 @@ export {
 } from './file-names.ts';
 export { followingOptions } from './following-options.ts';
 export { limitValues } from './given-limits.ts';
-export { refuseDatabaseVariables, refuseIgnoredServerSettings, refuseSettings } from './ignored-settings.ts';
+export {
+  refuseBackupSettings,
+  refuseBucketSettings,
+  refuseDatabaseVariables,
+  refuseIgnoredServerSettings,
+  refuseSettings,
+} from './ignored-settings.ts';
 export {
   type DatabaseLimits,
   databaseLimitOptions,

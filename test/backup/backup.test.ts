@@ -430,7 +430,7 @@ async function untilUploader(
 test('a super-admin changes where one database is backed up, without a restart', async (t) => {
   const fixture = new ServerFixture(t);
   const { url, flags } = backupPlace(fixture.root);
-  const server = await fixture.start('server', '--backup-interval=20ms');
+  const server = await fixture.start('server', '--backup-to=none', '--backup-interval=20ms');
   await createItems(server);
   assert.deepEqual((await server.database(database)).backups, []);
   await command(server, 'database', 'update', database, '--backup-to', `${url}/a,${url}/b`);

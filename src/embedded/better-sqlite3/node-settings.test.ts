@@ -30,6 +30,8 @@ for (const [variable, value] of Object.entries({
   QUORATE_REPLICATION_PRIMARY_PASSWORD: 'secret',
   QUORATE_REPLICATION_DELAY: '1h',
   QUORATE_REPLICATION_SYNC_LEVEL: 'sync',
+  QUORATE_BACKUP_RETENTION: '7d',
+  QUORATE_BUCKET_ACKS: 'bucket',
   QUORATE_COORDINATOR: 'etcd',
   QUORATE_ETCD_ENDPOINTS: 'http://127.0.0.1:2379',
 })) {
@@ -50,6 +52,18 @@ test('a replica refuses the settings that it would ignore', () => {
 
 test('settings without the effect that they seem to have cause a warning', () => {
   assert.deepEqual(read({ ...replica, 'backup-to': 'file:///backups', 'backup-retention': '7d' }).warnings, []);
-  assert.match(read({ 'backup-retention': '7d' }).warnings.join(), /no effect.* set backup-to/);
   assert.match(read({ 'query-timeout': '1M' }).warnings.join(), /minutes, not months/);
+});
+
+test('the settings of a backup or a bucket need their place, which an argument can give', (t) => {
+  assert.throws(() => read({ 'backup-retention': '7d' }), /has no effect without backup-to/);
+  assert.throws(() => read({ 'backup-to': 'file:///backups', 'bucket-lease': '3s' }), /without the coordinator bucket/);
+  read({ 'backup-retention': '7d', 'backup-to': 'none', 'bucket-must-exist': false });
+  Object.assign(process.env, { QUORATE_BACKUP_RETENTION: '7d', QUORATE_BUCKET_LEASE: '3s' });
+  t.after(() => {
+    delete process.env['QUORATE_BACKUP_RETENTION'];
+    delete process.env['QUORATE_BUCKET_LEASE'];
+  });
+  const { host } = readLibrarySettings({ directory: folder, backup: { to: 'file:///backups' }, coordinator: 'bucket' });
+  assert.equal(host.bucket?.bucketLeaseMs, 3_000);
 });

@@ -1,3 +1,4 @@
+import path from 'node:path';
 import process from 'node:process';
 import {
   backupOptions,
@@ -7,10 +8,13 @@ import {
   coordinatorOptions,
   databaseLimitOptions,
   delayOptions,
+  folderConfigName,
   nodeLimitOptions,
   nodeOptions,
   type OptionReport,
   parseOptions,
+  refuseBackupSettings,
+  refuseBucketSettings,
   refuseSettings,
   replicationLimitOptions,
   replicationOptions,
@@ -90,7 +94,7 @@ export interface NodeSettings {
   readonly restoresFiles: boolean;
   /** Whether the backup target comes from the environment, which all files share, and no lease keeps them apart. */
   readonly isTargetShared: boolean;
-  /** About settings that have no effect, or another one than it seems. */
+  /** About settings that have another effect than it seems. */
   readonly warnings: readonly string[];
 }
 
@@ -111,6 +115,8 @@ export function readNodeSettings(
   refuseOtherCoordinators(parsed);
   refuseAckSettings(parsed);
   checkBucketSettings(parsed, configFile);
+  refuseBackupSettings(parsed);
+  refuseBucketSettings(parsed);
   const defaultTimeoutMs = defaultTimeoutOf(values);
   const timeoutMs = givenTimeoutMs ?? defaultTimeoutMs;
   const groupWriteWaitMs = Math.min(Math.round(timeoutMs * searchPart), maxSearchMs);
@@ -127,7 +133,7 @@ export function readNodeSettings(
     upstream: upstreamOf(values),
     restoresFiles: hasLease,
     isTargetShared: !hasLease && givenWith(parsed, 'backup-to').some(({ source }) => source !== configFile),
-    warnings: [...parsed.warnings, ...unusedSettings(parsed)],
+    warnings: parsed.warnings,
   };
 }
 
@@ -149,6 +155,14 @@ export function readLibrarySettings(args: QuorateOptions): Pick<NodeSettings, 'h
     replacedOptions: replacedOptionsOf(args),
     variables: Object.fromEntries(names.map((name) => [name, process.env[name]])),
   };
+  // The node of a cluster also has the settings in its folder, and checks them together, as a server does.
+  const isMember = args.cluster !== undefined || nodeFileSystem.existsSync(path.join(host.directory, folderConfigName));
+  if (!isMember && args.backup === undefined) {
+    refuseBackupSettings(parsed);
+  }
+  if (!isMember && args.coordinator === undefined) {
+    refuseBucketSettings(parsed);
+  }
   return { host, warnings: parsed.warnings };
 }
 
@@ -239,22 +253,6 @@ function checkBucketSettings(parsed: Parsed, configFile: string): void {
       },
     );
   }
-}
-
-/** Warnings about settings that are ignored because of another one. */
-function unusedSettings(parsed: Parsed): string[] {
-  const { backupTo, seedFrom } = parsed.values;
-  const warnings: string[] = [];
-  const [ofBackup] = givenWith(parsed, 'backup-');
-  if (ofBackup !== undefined && backupTo === undefined && seedFrom === undefined) {
-    warnings.push(`${ofBackup.source}: ${ofBackup.flag} has no effect. For a backup, set backup-to.`);
-  }
-  // One value of `bucket-must-exist` can serve all programs of an environment, with or without a bucket.
-  const ofBucket = givenWith(parsed, 'bucket-').find(({ flag }) => flag !== 'bucket-must-exist');
-  if (ofBucket !== undefined && parsed.values.coordinator !== 'bucket') {
-    warnings.push(`${ofBucket.source}: ${ofBucket.flag} has no effect. To use a bucket, set coordinator to bucket.`);
-  }
-  return warnings;
 }
 
 function tlsOf(values: Values): TlsOptions {
