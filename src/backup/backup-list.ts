@@ -1,8 +1,9 @@
 import { asQuorateError, type QuorateError } from '../errors/interface.ts';
-import { supersedes } from './backup-origin.ts';
+import { idOf, supersedes } from './backup-origin.ts';
 import { BackupReader, type ReaderOptions } from './backup-reader.ts';
-import { coversBackup, DeletionRecords, deletionsFolder } from './deletion-record.ts';
-import type { ObjectStore, RestorableRange, RestorePoint } from './types.ts';
+import { coversBackup, type Deletion, DeletionRecords, deletionsFolder } from './deletion-record.ts';
+import { isDepartureKey, readDeparture } from './departure-record.ts';
+import type { ListOptions, ObjectStore, RestorableRange, RestorePoint } from './types.ts';
 
 /** The backup of one database. */
 export interface StoredBackup {
@@ -19,6 +20,9 @@ export interface StoredBackup {
   readonly latestTerm: number;
   /** See `Manifest`. */
   readonly isOfReplica: boolean;
+  /** These two are set only if the backup was neither deleted nor superseded; see `CurrentBackup`. */
+  readonly isDemoted?: boolean;
+  readonly movedTo?: readonly string[] | undefined;
   /** Set if a user has deleted the database, in milliseconds since 1970. */
   readonly deletedAtMs?: number;
   readonly expiresAtMs?: number;
@@ -70,31 +74,56 @@ async function* backupsIn(
   const deletions = new Map(records.map((record) => [`${record.database}/${record.databaseId}/`, record]));
   for (const database of names.filter((name) => name !== deletionsFolder)) {
     const folders = await store.folders(`${database}/`, options.signal);
-    for (const databaseId of folders.filter((name) => databaseIdPattern.test(name))) {
-      const reader = await BackupReader.open(store, database, { ...options, databaseId });
-      let sizeBytes = 0;
-      for await (const object of store.list(reader.folder.path, options)) {
-        sizeBytes += object.sizeBytes;
-      }
-      const { serverId, latestTerm, isOfReplica } = reader;
-      const record = deletions.get(reader.folder.path);
-      const isDeleted = record !== undefined && coversBackup(record, reader);
-      const deletion = isDeleted && { deletedAtMs: record.deletedAtMs, expiresAtMs: record.expiresAtMs };
+    const readers = await Array.fromAsync(
+      folders.filter((name) => databaseIdPattern.test(name)),
+      (databaseId) => BackupReader.open(store, database, { ...options, databaseId }),
+    );
+    for (const reader of readers) {
+      const isSuperseded = readers.some((later) => supersedes(later, reader));
+      const facts = { database, isSuperseded, record: deletions.get(reader.folder.path) };
+      const backup = await describeBackup(store, reader, facts, options);
       // Some S3 servers still list the folder of a deleted backup.
-      if (sizeBytes > 0) {
-        yield {
-          database,
-          databaseId,
-          sizeBytes,
-          restorable: reader.restorable(),
-          serverId,
-          latestTerm,
-          isOfReplica,
-          ...deletion,
-        };
+      if (backup.sizeBytes > 0) {
+        yield backup;
       }
     }
   }
+}
+
+/** What the other objects of a store say about a backup. */
+interface OuterFacts {
+  readonly database: string;
+  readonly isSuperseded: boolean;
+  readonly record: Deletion | undefined;
+}
+
+async function describeBackup(
+  store: ObjectStore,
+  reader: BackupReader,
+  { database, isSuperseded, record }: OuterFacts,
+  options: ListOptions,
+): Promise<StoredBackup> {
+  let sizeBytes = 0;
+  let hasDepartures = false;
+  for await (const object of store.list(reader.folder.path, options)) {
+    sizeBytes += object.sizeBytes;
+    hasDepartures ||= isDepartureKey(reader.folder, object.key);
+  }
+  const departure = hasDepartures ? await readDeparture(reader) : undefined;
+  const isDeleted = record !== undefined && coversBackup(record, reader);
+  const isCurrent = !isDeleted && !isSuperseded;
+  return {
+    database,
+    databaseId: idOf(reader),
+    sizeBytes,
+    restorable: reader.restorable(),
+    serverId: reader.serverId ?? departure?.serverId,
+    latestTerm: reader.latestTerm,
+    isOfReplica: reader.isOfReplica,
+    ...(isCurrent && reader.isDemoted && { isDemoted: true }),
+    ...(isCurrent && departure && { movedTo: departure.movedTo }),
+    ...(isDeleted && { deletedAtMs: record.deletedAtMs, expiresAtMs: record.expiresAtMs }),
+  };
 }
 
 interface BackupWish extends ReaderOptions {

@@ -5,11 +5,11 @@ import { databaseIdPattern } from './backup-list.ts';
 import { idOf, supersedes } from './backup-origin.ts';
 import { BackupReader, type ReaderOptions } from './backup-reader.ts';
 import { coversBackup, type Deletion, DeletionRecords, deletionsFolder } from './deletion-record.ts';
-import { readDeparture } from './departure-record.ts';
+import { type Departure, readDeparture } from './departure-record.ts';
 import type { ObjectStore } from './types.ts';
 import { type BackupSpan, guessSuperseded, spanOf } from './unrelated-backups.ts';
 
-/** A backup whose database was neither deleted nor superseded. */
+/** A backup whose database was neither deleted nor superseded. Its span is empty if it has moved before its first snapshot. */
 export interface CurrentBackup extends BackupSpan {
   /** See `Manifest`. */
   readonly isOfReplica: boolean;
@@ -50,7 +50,7 @@ export async function findCurrentBackups(
   return new Map(found.filter(([, current]) => current.length > 0));
 }
 
-/** Each backup of a name that can be restored, from the store in which it goes furthest. */
+/** Each backup of a name, from the store in which it goes furthest. */
 async function openFurthest(
   stores: readonly ObjectStore[],
   database: string,
@@ -70,7 +70,7 @@ async function openFurthest(
     // It may be the newest one.
     throw new QuorateError('BACKUP_CORRUPT', damage.message, { details: { object: damage.key } });
   }
-  return [...furthest.values()];
+  return [...furthest.values(), ...readers.filter((reader) => !furthest.has(idOf(reader)))];
 }
 
 async function currentAmong(all: readonly BackupReader[], deletions: readonly Deletion[]): Promise<CurrentBackup[]> {
@@ -78,18 +78,33 @@ async function currentAmong(all: readonly BackupReader[], deletions: readonly De
     deletions.some((deletion) => deletion.databaseId === idOf(reader) && coversBackup(deletion, reader));
   const guessed = await guessSuperseded(all);
   // A deleted database still supersedes its ancestors, which would otherwise bring it back.
-  const isSuperseded = (reader: BackupReader) => guessed.has(reader) || all.some((later) => supersedes(later, reader));
-  const current = await Array.fromAsync(
-    all.filter((reader) => !isDeleted(reader) && !isSuperseded(reader)),
-    async (reader) => ({
-      ...(spanOf(reader) as BackupSpan),
-      ...relativesOf(reader, all),
-      isOfReplica: reader.isOfReplica,
-      isDemoted: reader.isDemoted,
-      movedTo: await readDeparture(reader),
-    }),
-  );
+  const restorable = all.filter((reader) => spanOf(reader) !== undefined);
+  const isSuperseded = (reader: BackupReader) =>
+    guessed.has(reader) || restorable.some((later) => supersedes(later, reader));
+  const current: CurrentBackup[] = [];
+  for (const reader of all.filter((one) => !isDeleted(one) && !isSuperseded(one))) {
+    const departure = await readDeparture(reader);
+    const span = spanOf(reader) ?? spanOfEarlyMove(reader, departure);
+    if (span !== undefined) {
+      const { isOfReplica, isDemoted } = reader;
+      current.push({
+        ...span,
+        ...relativesOf(reader, restorable),
+        isOfReplica,
+        isDemoted,
+        movedTo: departure?.movedTo,
+      });
+    }
+  }
   return current.sort((a, b) => b.toMs - a.toMs);
+}
+
+/** A backup without a snapshot counts only if it leads to another location. */
+function spanOfEarlyMove(reader: BackupReader, departure: Departure | undefined): BackupSpan | undefined {
+  if (departure === undefined || departure.movedTo.length === 0) {
+    return undefined;
+  }
+  return { databaseId: idOf(reader), serverId: departure.serverId, fromMs: 0, toMs: 0, firstTxId: 0, lastTxId: 0 };
 }
 
 function relativesOf(

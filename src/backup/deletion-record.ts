@@ -5,6 +5,7 @@
 import * as v from 'valibot';
 import { readAhead } from './backup-folder.ts';
 import { BackupReader } from './backup-reader.ts';
+import { readDeparture } from './departure-record.ts';
 import { seal, unseal } from './sealed-object.ts';
 import type { ObjectStore, SealOptions } from './types.ts';
 
@@ -68,10 +69,17 @@ export class DeletionRecords {
     await this.#store.create(key, await seal(key, { kind: 'deletion' }, new Uint8Array(), this.#seal), this.#signal);
   }
 
-  /** Records the deletion of a backup as far as it goes now, if this store has it. The record never expires, so nothing is erased. */
-  async addWithoutExpiry({ database, databaseId }: BackupId, nowMs: number): Promise<void> {
+  /**
+   * Records the deletion of a backup as far as it goes now, if this store has it. The record never expires, so nothing is erased.
+   * @param options.needsDeparture whether only a backup counts that its database has left; any other may be in use by another server
+   */
+  async addWithoutExpiry(
+    { database, databaseId }: BackupId,
+    nowMs: number,
+    { needsDeparture = false } = {},
+  ): Promise<void> {
     const reader = await BackupReader.open(this.#store, database, { ...this.#seal, databaseId, signal: this.#signal });
-    if (reader.restorable().length > 0) {
+    if (needsDeparture ? (await readDeparture(reader)) !== undefined : reader.restorable().length > 0) {
       const deletedAtMs = Math.ceil(Math.max(nowMs, reader.newestMs));
       const end = { term: reader.latestTerm, txId: lastTxIdOf(reader) };
       await this.add({ database, databaseId, deletedAtMs, expiresAtMs: neverMs, end });

@@ -95,9 +95,10 @@ export {
 } from './requests/administration/publication-administration.ts';
 export { handleSubscribeRequest } from './requests/administration/subscriptions.ts';
 export { compareRows } from './requests/restore/compare-rows.ts';
-export { restoreIfEmpty, undoUnusedRestore } from './requests/restore/empty-start.ts';
+export { recordDeletedFile, restoreIfEmpty, undoUnusedRestore } from './requests/restore/empty-start.ts';
 export { type BackupWithTerm, LocalArchive, LocalRestorer } from './requests/restore/local-restorer.ts';
 export { RowRecovery } from './requests/restore/past-rows.ts';
+export { noteRename } from './requests/restore/rename-notes.ts';
 export {
   fileListTable,
   type ListedFile,

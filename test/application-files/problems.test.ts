@@ -46,11 +46,16 @@ test('a backup that the running node does not make is reported', async (t) => {
   db.close();
 });
 
-test('a link that leaves the root is reported', async (t) => {
+test('a link that leaves the root is reported, and refused if it would miss the settings of that root', async (t) => {
   const place = new Workplace(t);
-  fs.writeFileSync(place.file('data/quorate-files.json'), JSON.stringify({ 'backup-to': place.backupUrl }));
+  place.file('data/other.db');
+  await place.run("new Database('data/other.db').close()", { env: { QUORATE_ROOT: place.file('data') } });
   fs.symlinkSync(place.file('outside.db'), place.file('data/app.db'));
   await assertReported(place, /leads out of the root/);
+  fs.writeFileSync(place.file('data/quorate-files.json'), JSON.stringify({ 'backup-to': place.backupUrl }));
+  assert.throws(() => new Database(place.file('data/app.db')), /leads out of the root/);
+  place.file('outside.db', {});
+  new Database(place.file('data/app.db')).close();
 });
 
 test('the write of another program is reported without a further write, and an open transaction is not', async (t) => {

@@ -228,7 +228,7 @@ test('a demoted primary does not come back as a second one', async (t) => {
   const former = await start('former');
   await createItems(former);
   await addItem(former, 1);
-  await promoteCopy(await fixture.start('successor', ...follow(former)));
+  await promoteCopy(await fixture.start('successor', '--backup-to=none', ...follow(former)));
   await former.stop();
   await assert.rejects(start('second'), /shop would come back as a second primary/);
   const { exitCode, stderr } = await restoreAll('second');
@@ -301,4 +301,142 @@ test('nothing starts empty while the volume of its backups is absent', async (t)
   await assert.rejects(new ServerFixture(t).start('server', `--backup-to=${env.QUORATE_BACKUP_TO}`), refusal);
   fs.renameSync(place.file('away'), place.file('volume'));
   assert.equal(await addNote(place, 'disk/app.db', 'b', env), 'a,b');
+});
+
+test('a renamed file does not start empty beside the backup of its former name', async (t) => {
+  const place = new Workplace(t);
+  await addNote(place, 'disk/app.db', 'a');
+  for (const suffix of ['', '-quorate']) {
+    fs.renameSync(place.file(`disk/app.db${suffix}`), place.file(`disk/data.db${suffix}`));
+  }
+  assert.equal(await addNote(place, 'disk/data.db', 'b'), 'a,b');
+  loseDisk(place);
+  assert.match(await addNote(place, 'disk/data.db', 'c'), /^failed: .*quorate restore app --as data /s);
+  const directory = place.file('disk/data.db-quorate');
+  await quorate(['restore', 'app', '--as', 'data', '--from', place.backupUrl, '--data-dir', directory]);
+  assert.equal(await addNote(place, 'disk/data.db', 'c'), 'a,b,c');
+  loseDisk(place);
+  assert.equal(await addNote(place, 'disk/data.db', 'd'), 'a,b,c,d');
+});
+
+for (const option of ['readonly', 'fileMustExist']) {
+  for (const isRoot of [false, true]) {
+    test(`${option} restores a missing file${isRoot ? ' of a root' : ''}, and fails without a backup`, async (t) => {
+      const place = new Workplace(t);
+      const env = { QUORATE_BACKUP_TO: place.backupUrl, ...(isRoot && { QUORATE_ROOT: place.file('disk') }) };
+      const read = async (file: string) => {
+        const program = `try {
+          console.log(new Database('${place.file(file)}', { ${option}: true }).prepare("${selectNotes}").pluck().get());
+        } catch ({ code }) { console.log(code); }`;
+        return (await place.run(program, { env })).stdout;
+      };
+      assert.equal(await read('disk/app.db'), 'SQLITE_CANTOPEN');
+      assert.deepEqual(
+        ['disk/app.db', 'backups'].map((name) => fs.existsSync(place.file(name))),
+        [false, false],
+      );
+      assert.equal(await addNote(place, 'disk/app.db', 'a', env), 'a');
+      loseDisk(place);
+      assert.equal(await read('disk/other.db'), 'SQLITE_CANTOPEN');
+      assert.equal(await read('disk/app.db'), 'a');
+    });
+  }
+}
+
+test('the name of a deleted file is used again after restore --all', async (t) => {
+  const place = new Workplace(t);
+  const env = { QUORATE_ROOT: place.file('disk') };
+  const program = `new Database('${place.file('disk/eve.db')}').exec("${insert('old')}").close();
+    fs.rmSync('disk/eve.db');`;
+  await place.run(program, { env: { ...env, QUORATE_BACKUP_TO: place.backupUrl } });
+  loseDisk(place);
+  const directory = place.file('disk/quorate-files');
+  const { stderr } = await quorate(['restore', '--all', '--from', place.backupUrl, '--data-dir', directory]);
+  assert.match(stderr, /eve\.db is left out/);
+  assert.equal(await addNote(place, 'disk/eve.db', 'a', env), 'a');
+  loseDisk(place);
+  assert.equal(await addNote(place, 'disk/eve.db', 'b', env), 'a,b');
+});
+
+for (const hasSnapshot of [true, false]) {
+  const moment = `${hasSnapshot ? 'after' : 'before'} its first snapshot`;
+  test(`a backup that has moved ${moment} stops a start and --all, until it is restored or deleted`, async (t) => {
+    const { fixture, start, restoreAll } = servers(t);
+    const other = pathToFileURL(path.join(fixture.root, 'other')).href;
+    let first = await (hasSnapshot ? start('first') : fixture.start('first'));
+    await createItems(first);
+    if (hasSnapshot) {
+      await command(first, 'backup', 'status', '--wait');
+    }
+    await command(first, 'database', 'update', database, '--backup-to', other);
+    await first.stop();
+    first = await start('first');
+    // This waits for the record of the move.
+    await command(first, 'database', 'update', database, '--backup-to', other);
+    await addItem(first, 1);
+    await assert.rejects(start('second'), /has moved to \S+other/);
+    assert.match((await restoreAll('all')).stderr, /has moved to \S+other.*quorate restore shop --from \S+other/s);
+    await quorate(['restore', database, '--from', other, '--data-dir', path.join(fixture.root, 'all')]);
+    assert.equal((await restoreAll('all')).exitCode, 0);
+
+    await command(first, 'database', 'delete', database, '--yes');
+    await first.stop();
+    assert.match((await restoreAll('later')).stderr, /shop is left out, because it was deleted/);
+    const second = await start('second');
+    assert.equal(fs.existsSync(path.join(second.directory, 'databases', database)), false);
+  });
+}
+
+test('--all gives a demoted primary no earlier database of its name', async (t) => {
+  const { fixture, start, restoreAll } = servers(t);
+  const former = await start('former');
+  await createItems(former);
+  await addItem(former, 1);
+  await command(former, 'restore', database, '--as', database, '--yes');
+  await command(former, 'backup', 'status', '--wait');
+  await promoteCopy(await fixture.start('successor', '--backup-to=none', ...follow(former)));
+  await former.stop();
+  assert.match((await restoreAll('second')).stderr, /shop is left out, because it was a replica/);
+  assert.equal(fs.existsSync(path.join(fixture.root, 'second', 'databases', database)), false);
+});
+
+test('a demotion during an outage of the location is marked after a restart', async (t) => {
+  const { folder, start } = servers(t);
+  const former = await start('former');
+  await createItems(former);
+  await addItem(former, 1);
+  fs.renameSync(folder, `${folder}-away`);
+  fs.writeFileSync(folder, '');
+  await command(former, 'database', 'update', database, '--role', 'replica');
+  await former.stop('SIGKILL');
+  fs.rmSync(folder);
+  fs.renameSync(`${folder}-away`, folder);
+  const again = await start('former');
+  // This waits for the marks that are owed.
+  await command(again, 'database', 'update', database, '--backup-to', 'default');
+  await again.stop();
+  await assert.rejects(start('second'), /shop would come back as a second primary/);
+});
+
+test('the users of a program that only follows do not keep its primary from being restored', async (t) => {
+  const { fixture, folder, start } = servers(t);
+  const primary = await start('primary');
+  await createItems(primary);
+  await addItem(primary, 1);
+  {
+    const backup = { to: pathToFileURL(folder).href };
+    await using node = await Quorate.open({ directory: path.join(fixture.root, 'program'), backup });
+    await node.replica(database, { host: '127.0.0.1', port: primary.port, username: 'admin', password: adminPassword });
+  }
+  await (await primary.client()).users.create({
+    user: 'ada',
+    password: adminPassword,
+    sysadmin: false,
+    permissions: [],
+  });
+  await addItem(primary, 2);
+  await primary.stop();
+  const second = await start('second');
+  assert.equal(await addItem(second, 3), '1,2,3');
+  assert.equal((await (await second.client()).users.list()).length, 2);
 });

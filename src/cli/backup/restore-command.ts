@@ -16,6 +16,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { shellWord } from '../../formats/interface.ts';
 import type { BackupRestorer } from '../../grpc-client/interface.ts';
 import {
+  type BackupWithTerm,
   bytesText,
   LocalArchive,
   LocalRestorer,
@@ -34,7 +35,7 @@ import { ProgressLine } from '../terminal/progress-line.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { databaseIdOption } from './backup-commands.ts';
 import { restoreRows } from './restore-rows-command.ts';
-import { chooseServer, refuseOtherServers, withoutReplicas } from './server-choice.ts';
+import { chooseServer, leftBehind, refuseOtherServers, withoutReplicas } from './server-choice.ts';
 
 const restoreOptions = {
   ...defineOptions('Backups', {
@@ -164,6 +165,8 @@ async function restoreInto(
   if (request.databaseId === '' && serverId !== '') {
     refuseOtherServers(backups, await archive.unrelatedServers(request));
   }
+  const outdated = leftBehind(backups, serverId, atMs).filter(({ database }) => !node.databases.has(database));
+  refuseMovedBackups(outdated, values);
   const restorer = new LocalRestorer({ archive, node, isWholeServer: true, isServerChosen: request.databaseId !== '' });
   for (const database of databases) {
     if (!node.databases.has(database)) {
@@ -174,6 +177,10 @@ async function restoreInto(
   }
   writeProblems(
     context.streams,
+    outdated.map(({ database }) => `${database} lacks the writes since its backup was turned off`),
+  );
+  writeProblems(
+    context.streams,
     deleted.map((name) => `${name} is left out, because it was deleted. To get it: quorate restore ${name}`),
   );
   writeProblems(
@@ -182,6 +189,23 @@ async function restoreInto(
       (name) => `${name} is left out, because it was a replica. To make it a primary: quorate restore ${name}`,
     ),
   );
+}
+
+/** A server would take writes on an outdated state, although a newer one exists. @throws QuorateError BACKUP_CONFLICT */
+function refuseMovedBackups(outdated: readonly BackupWithTerm[], values: Values): void {
+  const moves = outdated.flatMap(({ database, movedTo: [from] = [] }) =>
+    from === undefined ? [] : { database, from },
+  );
+  const [first] = moves;
+  if (first === undefined) {
+    return;
+  }
+  const { database, from } = first;
+  const others = moves.length > 1 ? `, and ${moves.length - 1} more have moved` : '';
+  const command = ['quorate restore', database, ...placeFlags({ ...values, from })].join(' ');
+  throw new QuorateError('BACKUP_CONFLICT', `the backup of ${database} has moved to ${from}${others}`, {
+    hint: `Run ${command}, then repeat this command. If that location is lost, restore ${database} by its name from here, or delete its folder here.`,
+  });
 }
 
 /** Shows what is restored, the progress, and the result. */

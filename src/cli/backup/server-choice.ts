@@ -44,7 +44,10 @@ export function chooseServer(backups: readonly BackupWithTerm[], wantedId: strin
   }
   // The server may have been restored without a database that its predecessor had deleted.
   const deleted = own.deleted.union(all.deleted.difference(own.existing));
-  return { serverId: chosen?.serverId ?? '', databases: [...own.existing], deleted: [...deleted] };
+  // A database that has left this place before its first snapshot has nothing here.
+  const present = backups.filter(({ movedTo, restorable }) => movedTo === undefined || restorable.length > 0);
+  const databases = own.existing.intersection(new Set(present.map(({ database }) => database)));
+  return { serverId: chosen?.serverId ?? '', databases: [...databases], deleted: [...deleted] };
 }
 
 /**
@@ -60,9 +63,27 @@ export function withoutReplicas(all: readonly BackupWithTerm[]): {
       .filter((backup) => backup.database === systemDatabaseName && backup.isOfReplica)
       .map(({ serverId }) => serverId),
   );
-  const backups = all.filter(({ isOfReplica, serverId }) => !isOfReplica || followers.has(serverId));
+  // An earlier database of the same name must not take the place of a former primary.
+  const ownerOf = ({ serverId, database }: BackupWithTerm) => `${serverId}/${database}`;
+  const demoted = new Set(all.filter(({ isDemoted }) => isDemoted).map(ownerOf));
+  const backups = all.filter(
+    (backup) => followers.has(backup.serverId) || !(backup.isOfReplica || demoted.has(ownerOf(backup))),
+  );
   const namesIn = (some: readonly BackupWithTerm[]): Set<string> => new Set(some.map(({ database }) => database));
   return { backups, replicas: [...namesIn(all).difference(namesIn(backups))] };
+}
+
+/**
+ * The backups of a server that their databases have left before a time, so that they lack later writes.
+ * @param atMs the time to restore, if it is not the newest
+ */
+export function leftBehind(backups: readonly BackupWithTerm[], serverId: string, atMs = Infinity): BackupWithTerm[] {
+  return backups.filter(
+    (backup) =>
+      backup.movedTo !== undefined &&
+      (serverId === '' || ['', serverId].includes(backup.serverId)) &&
+      (backup.restorable.at(-1)?.toMs ?? 0) < atMs,
+  );
 }
 
 /** The names of the backups, by whether their last database was deleted until a time. */

@@ -9,6 +9,7 @@ import {
   rootDatabaseName,
   rootDirectoryName,
 } from '../../config/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import {
   fileState,
   nodeFileSystem as files,
@@ -16,6 +17,7 @@ import {
   refusesWrites,
   resolveLinks,
 } from '../../runtime/interface.ts';
+import { outsideRootProblem } from '../files/file-problems.ts';
 
 export interface FileLocation {
   /** Absolute, and without symbolic links. */
@@ -83,6 +85,18 @@ function ownLocation(file: string, home: string, configured: string | undefined)
 
 function missedRoot(given: string, file: string): string | undefined {
   return given !== file && findRoot(file) === undefined ? findRoot(given) : undefined;
+}
+
+/**
+ * A file that a link leads to outside of a root would lack the backup or the primary in the settings file of that root. Variables apply to
+ * it anyway.
+ * @throws QuorateError INVALID_ARGUMENT
+ */
+export function refuseMissedSettings({ file, missedRoot: root }: FileLocation): void {
+  if (root !== undefined && files.existsSync(path.join(root, `${rootDirectoryName}.json`))) {
+    const { code, message, hint } = outsideRootProblem(ownDatabaseName(file), file, root);
+    throw new QuorateError(code, message, { hint });
+  }
 }
 
 function rootLocation(file: string): FileLocation | undefined {

@@ -20,7 +20,7 @@ import type { FileRequest, OpenedFile } from '../host-messages.ts';
 import type { HostOptions } from '../node-options.ts';
 import { claimTarget } from '../shared-targets.ts';
 import type { Engine } from './engine.ts';
-import { type FileLocation, hasDatabase, locateFile, rememberLink } from './file-location.ts';
+import { type FileLocation, hasDatabase, locateFile, refuseMissedSettings, rememberLink } from './file-location.ts';
 import { MemoryEngine } from './memory-engine.ts';
 import { type NodeSettings, readNodeSettings } from './node-settings.ts';
 import { OpenFile } from './open-file.ts';
@@ -105,12 +105,16 @@ function connect(location: FileLocation, options: FileOptions): Engine {
   const { file } = location;
   const settings = settingsAt(location, options);
   const { readonly, fileMustExist, timeoutMs = settings.defaultTimeoutMs } = options;
+  if (!readonly) {
+    refuseMissedSettings(location);
+  }
   const mustExist = readonly || fileMustExist;
   const isNew = isNewFile(location);
-  if (isNew && mustExist && !settings.restoresFiles && !nodeFileSystem.existsSync(file)) {
+  const isMissing = !nodeFileSystem.existsSync(file);
+  if (isNew && mustExist && isMissing && !mayRestore(location, settings)) {
     throw missingFileError();
   }
-  if (isNew && staysPlain(location, settings, options)) {
+  if (isNew && !isMissing && staysPlain(location, settings, options)) {
     return openPlain(location, timeoutMs);
   }
   if (isNew) {
@@ -131,6 +135,12 @@ function connect(location: FileLocation, options: FileOptions): Engine {
     }
     throw missingFileError(error);
   }
+}
+
+/** Whether a missing file can come from a backup, which only its node can find out. */
+function mayRestore({ directory }: FileLocation, { restoresFiles, upstream, host }: NodeSettings): boolean {
+  const hasBackup = (host.backup?.backupTo ?? 'none') !== 'none';
+  return restoresFiles || (hasBackup && upstream === undefined && isWritable(path.dirname(directory)));
 }
 
 /** Reads a file that has no database. */

@@ -7,7 +7,9 @@ import {
   type ManagedDatabase,
   type Node,
   newDatabaseSettings,
+  noteRename,
   placeDatabase,
+  recordDeletedFile,
   SerialQueue,
   standalonePrimary,
   takeOver,
@@ -40,6 +42,9 @@ const replicaCheckIntervalMs = 1_000;
 /** How long a program waits for a checkpoint behind the statements of others, and for the upload at a close, in milliseconds. */
 const checkpointWaitMs = 5_000;
 const uploadWaitMs = 5_000;
+
+/** How long an open waits for a note in the backup locations, in milliseconds. */
+const noteWaitMs = 3_000;
 
 /** How long a report of problems waits for a busy writer, and the first one for the object store, in milliseconds. */
 const inspectionWaitMs = 1_000;
@@ -158,6 +163,8 @@ export class ApplicationFiles implements Disposable {
       // Earlier versions have not claimed their names.
       void claimBackupName(this.#node, name);
     }
+    // The backup reports a store that fails, and the next start tries again.
+    await this.#inTime(noteRename(this.#node), noteWaitMs);
     this.#isStarted = true;
     void this.#releasePeriodically();
     void this.#watchReplicas();
@@ -178,6 +185,10 @@ export class ApplicationFiles implements Disposable {
     const ofNames = hasContent ? checkOtherNames(file) : [];
     if (upstream === undefined && request.sharesBackupTarget) {
       await this.#claimBackup(name);
+    }
+    if (this.#list?.isDeleted(name)) {
+      // If this fails, the name has two backups, between which a start without data refuses to choose.
+      await this.#inTime(recordDeletedFile(node, name), noteWaitMs);
     }
     const isInPlace = node.applicationFiles.add(name, relativePath);
     if (!isInPlace) {

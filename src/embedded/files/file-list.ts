@@ -101,6 +101,10 @@ export class FileList {
     }
   }
 
+  isDeleted(name: string): boolean {
+    return this.#listed.get(name)?.isDeleted === true;
+  }
+
   async add(name: string, relativePath: string): Promise<void> {
     if (this.#listed.get(name)?.isDeleted !== false) {
       await this.#write([

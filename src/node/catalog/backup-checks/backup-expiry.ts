@@ -11,6 +11,7 @@ import {
   type Deletion,
   DeletionRecords,
   deletionSchema,
+  neverMs,
 } from '../../../backup/interface.ts';
 import type { GroupStore } from '../../../cluster/interface.ts';
 import { asQuorateError } from '../../../errors/interface.ts';
@@ -33,9 +34,18 @@ const clockStepMs = 3_600_000;
 /** Maximum length of each list in `stateSchema`. The backups of the oldest entries beyond it are kept. */
 const maxRemembered = 10_000;
 
+const unsentSchema = v.object({
+  target: v.string(),
+  deletion: deletionSchema,
+  /** The record of a replica is only for a backup that no primary has written. */
+  isOfReplica: v.optional(v.boolean()),
+  /** Set for a target that the database had left. Without a record, its departure would refuse every start without data. */
+  isLeftBehind: v.optional(v.boolean()),
+});
+
 const stateSchema = v.object({
-  /** Records that their targets may lack. That of a replica is only for a backup that no primary has written. */
-  unsent: v.array(v.object({ target: v.string(), deletion: deletionSchema, isOfReplica: v.optional(v.boolean()) })),
+  /** Records that their targets may lack. */
+  unsent: v.array(unsentSchema),
   /** Targets with records of this node. Those of single databases would otherwise be forgotten with them. */
   targets: v.array(v.string()),
 });
@@ -47,6 +57,8 @@ interface OwnBackup {
   /** Empty for a replica, and if it is unknown. */
   readonly databaseId: string;
   readonly targets: readonly string[];
+  /** The targets of the node that the database has left for others, or for none. */
+  readonly leftTargets?: readonly string[];
   /** Call this after the deletion, because writes go on until then. */
   readonly readEnd?: () => Deletion['end'];
 }
@@ -102,14 +114,21 @@ export class BackupExpiry implements Disposable {
     { isOfUpstream = false } = {},
   ): Promise<Result> {
     const { runtime, retentionMs, retentionClock } = this.#options.backups;
-    const { databaseId, targets, readEnd } = await this.#backupOf(database, { isOfUpstream });
+    const { databaseId, targets, leftTargets = [], readEnd } = await this.#backupOf(database, { isOfUpstream });
     const result = await run();
-    if (databaseId !== '' && targets.length > 0) {
+    if (databaseId !== '' && targets.length + leftTargets.length > 0) {
       retentionClock.observe();
       const deletedAtMs = Math.ceil(runtime.clock.nowMs());
       const expiresAtMs = Math.ceil(deletedAtMs + retentionMs);
       const deletion = { database, databaseId, deletedAtMs, expiresAtMs, end: readEnd?.() };
-      const records = targets.map((target) => ({ target, deletion, isOfReplica: isOfUpstream }));
+      const records = [
+        ...targets.map((target) => ({ target, deletion, isOfReplica: isOfUpstream })),
+        ...leftTargets.map((target) => ({
+          target,
+          deletion: { ...deletion, expiresAtMs: neverMs },
+          isLeftBehind: true,
+        })),
+      ];
       this.#save({ unsent: [...this.#state.unsent, ...records] });
       const sending = Promise.all(records.map((record) => this.#send(record)));
       await answerInTime(runtime.timers, recordTimeoutMs, 'recording the deletion', sending).catch((error: unknown) =>
@@ -123,7 +142,10 @@ export class BackupExpiry implements Disposable {
     const { databases, backups, groups } = this.#options;
     const copy = databases.find(database);
     if (copy !== undefined && !copy.specification.isInGroup) {
-      return copy.specification.isOriginal || isOfUpstream ? backupOfSingleCopy(copy) : { databaseId: '', targets: [] };
+      const leftTargets = backups.defaultTargets.filter((target) => !copy.backup.targets.includes(target));
+      return copy.specification.isOriginal || isOfUpstream
+        ? { ...backupOfSingleCopy(copy), leftTargets }
+        : { databaseId: '', targets: [] };
     }
     // The copy and the map may still have the id from before a restore.
     const group = (await groups()?.storeOf(database).read())?.config;
@@ -171,7 +193,11 @@ export class BackupExpiry implements Disposable {
     const { targetStores, seal } = this.#options.backups;
     if (!(await this.#isForeign(record.target)) && !(await this.#isLeftToPrimary(record))) {
       const store = await targetStores.open(record.target);
-      await new DeletionRecords(store, seal, this.#schedule.signal).add(byClockOfStore(record.deletion, store.clockMs));
+      const records = new DeletionRecords(store, seal, this.#schedule.signal);
+      const { deletion, isLeftBehind } = record;
+      await (isLeftBehind
+        ? records.addWithoutExpiry(deletion, deletion.deletedAtMs, { needsDeparture: true })
+        : records.add(byClockOfStore(deletion, store.clockMs)));
     }
     const { unsent, targets } = this.#state;
     this.#save({ unsent: unsent.filter((one) => one !== record), targets: [...new Set([...targets, record.target])] });

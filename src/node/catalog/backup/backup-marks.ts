@@ -1,13 +1,18 @@
 /** Tells the backups of a database outside a group when a node without data must no longer restore them by itself. */
+import path from 'node:path';
+import * as v from 'valibot';
 import { type BackupAccess, markAsDemoted, recordDeparture } from '../../../backup/interface.ts';
 import type { Database } from '../../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
-import { holdsInTime } from '../../../runtime/interface.ts';
+import { holdsInTime, OptionalFile } from '../../../runtime/interface.ts';
 import type { BackupTasks } from './backup-tasks.ts';
 import type { NodeBackups } from './node-backups.ts';
 
 /** How long a change of settings waits for its marks, and how often it checks, in milliseconds. The store that is left may be gone. */
 const markPolling = { limitMs: 5_000, tickMs: 10 } as const;
+
+/** The content of `owed-demotion.json` in the folder of a database: the term of `markAsDemoted`, or nothing once the marks are stored. */
+const owedDemotionSchema = v.object({ term: v.optional(v.number()) });
 
 interface BackupMarksOptions {
   readonly node: NodeBackups;
@@ -75,16 +80,44 @@ export class BackupMarks {
 
   #noteRole(database: Database, targets: readonly string[]): void {
     const role = database.settings.group === undefined ? database.settings.role : undefined;
-    if (this.#role === 'primary' && role === 'replica' && database.databaseId !== undefined) {
-      for (const target of targets) {
-        this.#owedDemotions.set(target, database.positions().term);
+    if (this.#role !== 'replica' && role === 'replica' && database.databaseId !== undefined && targets.length > 0) {
+      const file = this.#demotionFile(database);
+      if (this.#role === 'primary') {
+        file.write({ term: database.positions().term });
+      }
+      const term = this.#role === 'primary' ? database.positions().term : file.read()?.term;
+      if (term !== undefined) {
+        for (const target of targets) {
+          this.#owedDemotions.set(target, term);
+        }
       }
     } else if (this.#role === 'replica' && role === 'primary') {
-      this.#owedDemotions.clear();
+      this.#settleDemotions(database, [...this.#owedDemotions.keys()]);
       // The uploader removes the mark of a former primary with the same location when it sees it.
       void this.#options.reloadUploaders();
     }
     this.#role = role;
+  }
+
+  /** The node may stop before a store answers, and the settings do not tell a former primary from other replicas. */
+  #demotionFile({ name, directory }: Database): OptionalFile<v.InferOutput<typeof owedDemotionSchema>> {
+    return new OptionalFile({
+      runtime: this.#options.node.runtime,
+      path: path.join(directory, 'owed-demotion.json'),
+      subject: 'that its backups must be told of its demotion',
+      database: name,
+      parse: (value) => v.parse(owedDemotionSchema, value),
+    });
+  }
+
+  #settleDemotions(database: Database, targets: readonly string[]): void {
+    const wasOwing = this.#owedDemotions.size > 0;
+    for (const target of targets) {
+      this.#owedDemotions.delete(target);
+    }
+    if (wasOwing && this.#owedDemotions.size === 0) {
+      this.#demotionFile(database).write({});
+    }
   }
 
   /** Undefined if the location belongs to a coordinator, or to the original of a copied folder. This node owes it nothing. */
@@ -101,11 +134,15 @@ export class BackupMarks {
 
   async #storeDemotion(database: Database, target: string, signal: AbortSignal): Promise<void> {
     const access = await this.#accessOwn(database, target, signal);
+    if (access !== undefined && access.serverId?.() === undefined) {
+      // The backup would look like that of another server.
+      throw new QuorateError('UNAVAILABLE', 'the id of this server is unknown until systemdb is open');
+    }
     const term = this.#owedDemotions.get(target);
     if (access !== undefined && term !== undefined && !(await markAsDemoted(access, term))) {
       throw new QuorateError('BACKUP_UNAVAILABLE', 'another manifest was written meanwhile');
     }
-    this.#owedDemotions.delete(target);
+    this.#settleDemotions(database, [target]);
     // The database may be the primary again by now.
     void this.#options.reloadUploaders();
   }

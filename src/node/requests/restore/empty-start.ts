@@ -5,6 +5,7 @@
 import path from 'node:path';
 import { type BackupId, type CurrentBackup, DeletionRecords } from '../../../backup/interface.ts';
 import { isRootDirectory, ownFileOf } from '../../../config/interface.ts';
+import { readOrigin } from '../../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import { shellWord } from '../../../formats/interface.ts';
 import type { RestoreResponse } from '../../../proto/interface.ts';
@@ -17,6 +18,7 @@ import type { ManagedDatabase } from '../../catalog/databases/managed-database.t
 import type { Node } from '../../startup/lifecycle/node.ts';
 import { databaseIdOptionsText } from './backup-choice.ts';
 import { LocalArchive, LocalRestorer } from './local-restorer.ts';
+import { refuseRenamedFile } from './rename-notes.ts';
 import { listedFiles, placeRestoredFiles } from './restored-files.ts';
 
 /** How long the start waits for the first snapshots of all restored databases, in milliseconds. Those that take longer follow later. */
@@ -41,7 +43,8 @@ const restoredTxIds = new WeakMap<ManagedDatabase, number>();
 
 /**
  * Call this before `Node.start`. An interrupted restore continues at the next start.
- * @throws QuorateError BACKUP_CONFLICT if it is uncertain what to restore; the errors of `findStoredDatabases` and of a restore
+ * @throws QuorateError BACKUP_CONFLICT if it is uncertain what to restore; DATABASE_NOT_FOUND if a required database has no backup; the
+ *   errors of `findStoredDatabases` and of a restore
  */
 export async function restoreIfEmpty(node: Node, options: EmptyStartOptions = {}): Promise<void> {
   const { signal, onlyDatabase } = options;
@@ -50,6 +53,11 @@ export async function restoreIfEmpty(node: Node, options: EmptyStartOptions = {}
   }
   const choice = await (onlyDatabase === undefined ? chooseAll(node, signal) : chooseOne(node, onlyDatabase, options));
   if (choice.size === 0 && !node.startRestore.isUnfinished) {
+    const { requiredDatabase } = node.options;
+    if (requiredDatabase !== undefined) {
+      // A node that started would upload its users, and never look for a backup again.
+      throw new QuorateError('DATABASE_NOT_FOUND', `there is no backup of ${requiredDatabase}`);
+    }
     return;
   }
   node.startRestore.begin();
@@ -88,7 +96,7 @@ async function chooseAll(node: Node, signal: AbortSignal | undefined): Promise<C
   const hasList = ({ ancestry }: CurrentBackup) =>
     stored.get(defaultDatabaseName)?.some(({ serverId = '' }) => serverId === '' || ancestry.has(serverId)) === true;
   const candidates = isRootDirectory(node.options.directory) ? servers.filter(hasList) : servers;
-  const users = onlyBackup(node, systemDatabaseName, candidates);
+  const users = onlyBackup(node, systemDatabaseName, withoutMereReplicas(node, candidates, stored));
   const isOwn = ({ serverId = '' }: CurrentBackup) =>
     users?.ancestry.has(serverId) ||
     !(users?.displacedIds.has(serverId) || servers.some(({ ancestry }) => ancestry.has(serverId)));
@@ -107,10 +115,36 @@ async function chooseAll(node: Node, signal: AbortSignal | undefined): Promise<C
   return choice;
 }
 
+/**
+ * Leaves out the users of nodes that have no database of their own, if another has one. A program that only follows has such users, and
+ * often the location of its primary.
+ */
+function withoutMereReplicas(
+  { backups }: Node,
+  servers: readonly CurrentBackup[],
+  stored: ReadonlyMap<string, readonly CurrentBackup[]>,
+): readonly CurrentBackup[] {
+  const data = [...stored].flatMap(([name, found]) => (name === systemDatabaseName ? [] : found));
+  const originals = data.filter(({ isOfReplica, isDemoted }) => !isOfReplica || isDemoted);
+  const ownerIds = new Set(originals.map(({ serverId }) => serverId));
+  // The backups of earlier versions name no server, so they can belong to any.
+  if (ownerIds.has(undefined)) {
+    return servers;
+  }
+  // An interrupted restore has chosen already, and a whole follower is meant to replace its upstream.
+  const owners = servers.filter(
+    ({ databaseId, isOfReplica }) => ownerIds.has(databaseId) || databaseId === backups.serverId || isOfReplica,
+  );
+  return owners.length > 0 ? owners : servers;
+}
+
 /** Chooses the database of a single file, and the users of the node that has backed it up. */
 async function chooseOne(node: Node, name: string, { signal, checkOwner }: EmptyStartOptions): Promise<Choice> {
   const isWanted = (other: string) => other === name && !node.databases.has(name);
   const backup = onlyBackup(node, name, (await findStoredDatabases(node.backups, isWanted, signal)).get(name) ?? []);
+  if (!node.databases.has(name)) {
+    await refuseRenamedFile(node, name, backup, signal);
+  }
   if (backup === undefined) {
     return new Map();
   }
@@ -209,6 +243,25 @@ async function recordDeletions(
       records.addWithoutExpiry(backup, runtime.clock.nowMs()),
     );
   }
+}
+
+/**
+ * Call this before a root uses the name of a deleted file again, whose database a restore has left out. `restore --all` has not recorded
+ * that deletion, because it writes nothing to its source.
+ * @throws the errors of `findStoredDatabases` and of the stores
+ */
+export async function recordDeletedFile(node: Node, database: string): Promise<void> {
+  const { databases, backups, runtime } = node;
+  if (backups.defaultTargets.length === 0 || hasCoordinator(node.options)) {
+    return;
+  }
+  const { directory, databaseId } = await databases.wake(systemDatabaseName);
+  const predecessors = readOrigin({ runtime, directory }, databaseId)?.supersedes ?? [];
+  const stored = (await findStoredDatabases(backups, (name) => name === database, undefined)).get(database) ?? [];
+  const deleted = stored
+    .filter(({ serverId }) => predecessors.some((server) => server.databaseId === serverId))
+    .map((backup) => ({ database, databaseId: backup.databaseId }));
+  await recordDeletions(node, deleted, undefined);
 }
 
 /** A migration tool or an image can leave a file on a new disk, but it can also be newer than the backup. @throws QuorateError BACKUP_CONFLICT */

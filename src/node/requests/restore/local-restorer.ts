@@ -233,7 +233,10 @@ interface BackupReference {
 /** A listed backup with the highest term of its transactions. */
 export interface BackupWithTerm extends ListedBackup {
   readonly latestTerm: number;
+  /** See `StoredBackup`. */
   readonly isOfReplica?: boolean;
+  readonly isDemoted?: boolean;
+  readonly movedTo?: readonly string[] | undefined;
 }
 
 /** Maximum number of transactions in one message of `log`. */
@@ -297,10 +300,12 @@ export class LocalArchive implements BackupArchive {
 
   async list(request: ListBackupsRequest): Promise<ListBackupsResponse> {
     const { backups, problems } = await this.listWithTerms(request);
-    const listed = backups.map(({ latestTerm: _term, isOfReplica: _isOfReplica, ...backup }) => {
-      const use = this.#options.expiry?.knownUseOf({ ...backup, isDeleted: backup.deletedAtMs !== undefined });
-      return use === 'unused' ? { ...backup, unused: true } : backup;
-    });
+    const listed = backups.map(
+      ({ latestTerm: _term, isOfReplica: _isOfReplica, isDemoted: _isDemoted, movedTo: _movedTo, ...backup }) => {
+        const use = this.#options.expiry?.knownUseOf({ ...backup, isDeleted: backup.deletedAtMs !== undefined });
+        return use === 'unused' ? { ...backup, unused: true } : backup;
+      },
+    );
     return { backups: listed, problems };
   }
 
