@@ -28,6 +28,7 @@ export { SerialQueue } from './basics/tasks/serial-queue.ts';
 export { snapshotOnPrimary } from './catalog/backup/backup-peers.ts';
 export { backupWithFailedTest, differingBackup, lateBackup } from './catalog/backup/late-backup.ts';
 export { NodeBackups } from './catalog/backup/node-backups.ts';
+export { findStoredDatabases } from './catalog/backup-checks/stored-databases.ts';
 export type { ChangeSubscription } from './catalog/changes/change-subscriptions.ts';
 export { consumerStateOf } from './catalog/changes/consumer-state.ts';
 export { multiPrimaryRepairError } from './catalog/databases/copy-repair.ts';

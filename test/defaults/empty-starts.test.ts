@@ -51,6 +51,48 @@ test('a file gets neither the backup of another path, nor one beside content of 
   assert.equal(await addNote(place, 'disk/app.db', 'b'), 'a,b');
 });
 
+test('a file does not start empty after QUORATE_ROOT was added', async (t) => {
+  const place = new Workplace(t);
+  const env = { QUORATE_ROOT: place.file('disk') };
+  await addNote(place, 'disk/app.db', 'a');
+  assert.equal(await addNote(place, 'disk/app.db', 'b', env), 'a,b');
+  assert.equal(await addNote(place, 'disk/tenant/app.db', 'x', env), 'x');
+  loseDisk(place);
+  assert.match(await addNote(place, 'disk/app.db', 'c', env), /^failed: .*outside of a root as app/s);
+  fs.writeFileSync(place.file('disk/app.db-quorate.json'), '{}');
+  assert.equal(await addNote(place, 'disk/app.db', 'c', env), 'a,b,c');
+  assert.equal(await addNote(place, 'disk/tenant/app.db', 'y', env), 'x,y');
+});
+
+test('a file does not start empty after QUORATE_ROOT was forgotten', async (t) => {
+  const place = new Workplace(t);
+  const env = { QUORATE_ROOT: place.file('disk') };
+  await addNote(place, 'disk/users/bob.db', 'a', env);
+  loseDisk(place);
+  assert.match(await addNote(place, 'disk/users/bob.db', 'b'), /^failed: .*backed up under a root/s);
+  assert.equal(await addNote(place, 'disk/users/bob.db', 'b', env), 'a,b');
+});
+
+test('a root does not start a file empty beside its database in a bucket', async (t) => {
+  const place = new Workplace(t);
+  const env = { QUORATE_COORDINATOR: 'bucket' };
+  await addNote(place, 'disk/app.db', 'a', { ...env, QUORATE_BUCKET_MUST_EXIST: 'false' });
+  loseDisk(place);
+  const refusal = await addNote(place, 'disk/app.db', 'b', { ...env, QUORATE_ROOT: place.file('disk') });
+  assert.match(refusal, /^failed: .*a file without a root/s);
+  fs.rmSync(place.file('disk/quorate-files'), { recursive: true });
+  assert.equal(await addNote(place, 'disk/app.db', 'b', env), 'a,b');
+});
+
+test('a file in a renamed folder follows its data to a new disk', async (t) => {
+  const place = new Workplace(t);
+  await addNote(place, 'before/app.db', 'a');
+  fs.renameSync(place.file('before'), place.file('disk'));
+  assert.equal(await addNote(place, 'disk/app.db', 'b'), 'a,b');
+  loseDisk(place);
+  assert.equal(await addNote(place, 'disk/app.db', 'c'), 'a,b,c');
+});
+
 test('a root gets its files back, except deleted ones, and completes an interrupted restore', async (t) => {
   const place = new Workplace(t);
   const env = { QUORATE_ROOT: place.file('disk') };

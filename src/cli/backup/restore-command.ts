@@ -181,12 +181,12 @@ async function restoreInto(
   );
   writeProblems(
     context.streams,
-    deleted.map((name) => `${name} is left out, because it was deleted. To get it: quorate restore ${name}`),
+    deleted.map((name) => `${name} is left out, because it was deleted. To get it, give its name instead of --all.`),
   );
   writeProblems(
     context.streams,
     replicas.map(
-      (name) => `${name} is left out, because it was a replica. To make it a primary: quorate restore ${name}`,
+      (name) => `${name} is left out, because it was a replica. To make it a primary, give its name instead of --all.`,
     ),
   );
 }

@@ -21,7 +21,7 @@ import type { FileRequest, HostCalls, HostHandler, OpenedFile } from '../host-me
 import { awaitRestored } from '../pinned-copy.ts';
 import type { HealthProblem } from '../types.ts';
 import { AdoptedFile } from './adopted-file.ts';
-import { claimBackupName, sharedBackupError } from './backup-owner.ts';
+import { claimBackupName, renewBackupClaim, sharedBackupError } from './backup-owner.ts';
 import { FileList } from './file-list.ts';
 import {
   changedCopyProblem,
@@ -32,6 +32,7 @@ import {
   unusedFileProblem,
   warningOf,
 } from './file-problems.ts';
+import { refuseRootChange } from './root-change.ts';
 
 /** How often files are released that something other than a program has opened, such as a replica's write, in milliseconds. */
 const releaseIntervalMs = 1_000;
@@ -160,8 +161,7 @@ export class ApplicationFiles implements Disposable {
     await this.#list?.load();
     await this.#releaseUnused({ except: name });
     if (sharesBackupTarget && this.#node.databases.has(name)) {
-      // Earlier versions have not claimed their names.
-      void claimBackupName(this.#node, name);
+      void renewBackupClaim(this.#node, name);
     }
     // The backup reports a store that fails, and the next start tries again.
     await this.#inTime(noteRename(this.#node), noteWaitMs);
@@ -183,8 +183,8 @@ export class ApplicationFiles implements Disposable {
       });
     }
     const ofNames = hasContent ? checkOtherNames(file) : [];
-    if (upstream === undefined && request.sharesBackupTarget) {
-      await this.#claimBackup(name);
+    if (upstream === undefined) {
+      await this.#claimBackup(name, request, { hasContent });
     }
     if (this.#list?.isDeleted(name)) {
       // If this fails, the name has two backups, between which a start without data refuses to choose.
@@ -225,10 +225,17 @@ export class ApplicationFiles implements Disposable {
     }
   }
 
-  /** @throws QuorateError INVALID_ARGUMENT if another file on this machine is backed up under that name */
-  async #claimBackup(name: string): Promise<void> {
+  /** @throws QuorateError INVALID_ARGUMENT if another file on this machine is backed up under that name; as `refuseRootChange` does */
+  async #claimBackup(
+    name: string,
+    request: FileRequest,
+    { hasContent }: { readonly hasContent: boolean },
+  ): Promise<void> {
     const { options, runtime } = this.#node;
-    const owner = await claimBackupName(this.#node, name);
+    if (!hasContent) {
+      await refuseRootChange(this.#node, request);
+    }
+    const owner = request.sharesBackupTarget ? await claimBackupName(this.#node, name) : undefined;
     if (owner !== undefined && runtime.files.existsSync(owner)) {
       throw sharedBackupError(name, [owner, options.directory]);
     }

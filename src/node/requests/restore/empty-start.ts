@@ -201,7 +201,7 @@ function onlyBackup({ options }: Node, name: string, backups: readonly CurrentBa
   }
   const what = name === systemDatabaseName ? '--all' : name;
   const isComplete = name === systemDatabaseName || ownFileOf(options.directory) !== undefined;
-  const rest = isComplete ? '' : ', then the same with --all';
+  const rest = isComplete ? '' : ', then with --all and the id that it lists for the same server';
   const command = `quorate restore ${what} --from URL --data-dir ${shellWord(options.directory)}`;
   const subject = name === systemDatabaseName ? 'several servers' : `several databases with the name ${name}`;
   throw new QuorateError(
