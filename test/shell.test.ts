@@ -336,7 +336,7 @@ EXPLAIN QUERY PLAN SELECT * FROM event WHERE end = ?;`;
     }
   });
 
-  test('a CSV file is imported whole or not at all, or the error says what is stored', async () => {
+  test('a CSV file is imported whole or not at all', async () => {
     const name = await database('whole', 'CREATE TABLE t (id INTEGER PRIMARY KEY, text TEXT)');
     const file = path.join(fixture.root, 'whole.csv');
     const rows = Array.from({ length: 60_000 }, (_, i) => `${i},${'x'.repeat(100)}`);
@@ -351,11 +351,9 @@ EXPLAIN QUERY PLAN SELECT * FROM event WHERE end = ?;`;
     assert.match(await failed(['1,a', '2,b', '1,c'], 't'), /line 3: UNIQUE .*\nhint: Nothing was imported/);
     assert.deepEqual(await server.query(name, 'SELECT count(*) FROM t'), [[0n]]);
     assert.deepEqual(await server.query(name, "SELECT count(*) FROM sqlite_schema WHERE name = 'made'"), [[0n]]);
-    const partly = await failed(['id,text', ...rows, '1,again', '60000,last'], 't');
-    assert.match(partly, /line 60002: UNIQUE/);
-    const [, stored, last] = /The (\d+) rows up to line (\d+) are stored\. To continue, /.exec(partly) ?? [];
-    assert.deepEqual(await server.query(name, 'SELECT count(*) FROM t'), [[BigInt(stored ?? -1)]]);
-    writeFileSync(file, ['id,text', ...rows.slice(Number(last) - 1), '60000,last'].join('\n'));
+    assert.match(await failed([...rows, '1,again'], 't'), /line 60001: UNIQUE .*\nhint: Nothing was imported/);
+    assert.deepEqual(await server.query(name, 'SELECT count(*) FROM t'), [[0n]]);
+    writeFileSync(file, ['id,text', ...rows, '60000,last'].join('\n'));
     await imported(name, `${file} t`);
     assert.deepEqual(await server.query(name, 'SELECT count(*) FROM t'), [[60_001n]]);
   });

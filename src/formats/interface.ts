@@ -21,7 +21,7 @@ export {
 export { type ImportPreview, previewImport } from './import-preview.ts';
 export { ImportReport } from './import-report.ts';
 export { type RowBatch, readBatches } from './row-batches.ts';
-export { isRefusal, RowCounts, RowStore, withPlaces } from './row-store.ts';
+export { RowCounts, RowStore } from './row-store.ts';
 export { shellWord } from './shell-word.ts';
 export { type Affinity, affinityOf, foldCase, quoteIdentifier, quoteString, rowidNames } from './sqlite-rules.ts';
 export type { ImportJob } from './table-file.ts';

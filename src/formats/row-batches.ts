@@ -13,7 +13,7 @@ const maxValues = 10_000;
 /** Maximum number of rows in a batch if each may need statements of its own: in JSON, and in an update. */
 const maxVaryingRows = 2_500;
 
-/** The `length` from which on a batch is full. */
+/** The length of its values from which on a batch is full. */
 const maxLength = 1024 * 1024;
 
 /** What each value takes in a request besides its content. */
@@ -24,8 +24,6 @@ export interface RowBatch {
   readonly rows: readonly ImportRow[];
   /** The statements that store them, after those that create their columns. */
   readonly statements: readonly RowStatement[];
-  /** The approximate size of the statements in a request, in characters. */
-  readonly length: number;
 }
 
 /** Gets the reason why a row cannot be stored. If it returns, the import continues without that row. */
@@ -101,14 +99,11 @@ class BatchBuilder {
     const rows = this.#rows;
     const schema = schemaStatements(this.#job.table.name, columns, this.#createdColumns);
     const statements = [...schema, ...rowStatements(this.#job, rows)];
-    // An update sends each value twice.
-    const valuesLength = this.#length * (this.#job.options.onConflict === 'update' ? 2 : 1);
-    const namesLength = statements.reduce((sum, { sql, parameters }) => sum + sql.length - 3 * parameters.length, 0);
     this.#createdColumns = columns.length;
     this.#rows = [];
     this.#values = 0;
     this.#length = 0;
-    return { rows, statements, length: valuesLength + namesLength };
+    return { rows, statements };
   }
 }
 

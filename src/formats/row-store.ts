@@ -84,7 +84,8 @@ export class RowStore {
   async #attempt(rows: readonly ImportRow[], statements: readonly RowStatement[]): Promise<QuorateError | undefined> {
     const release = { sql: 'RELEASE import_rows', parameters: [] };
     try {
-      const results = await this.#run([{ sql: 'SAVEPOINT import_rows', parameters: [] }, ...statements, release]);
+      const results = await this.#run([{ sql: 'SAVEPOINT import_rows', parameters: [] }, ...statements]);
+      await this.#run([release]);
       this.counts.add(rows.length, statements, results.slice(1));
       return undefined;
     } catch (thrown) {
@@ -101,12 +102,12 @@ export class RowStore {
 }
 
 /** Whether SQLite has refused the values of a row. A key that is no integer in an INTEGER PRIMARY KEY is not reported as a constraint. */
-export function isRefusal({ code, message }: QuorateError): boolean {
+function isRefusal({ code, message }: QuorateError): boolean {
   return code === 'CONSTRAINT_VIOLATION' || message.includes('datatype mismatch');
 }
 
 /** Puts the lines of the rows that an error is about before its message. */
-export function withPlaces(cause: QuorateError, rows: readonly Place[]): QuorateError {
+function withPlaces(cause: QuorateError, rows: readonly Place[]): QuorateError {
   const first = rows[0];
   const last = rows.at(-1);
   if (first === undefined || last === undefined) {

@@ -13,7 +13,7 @@ export interface SqlResult {
   readonly changes: number | bigint;
 }
 
-/** Runs statements one after the other, until one fails. It rejects with CONSTRAINT_VIOLATION if SQLite refuses a row. */
+/** Runs statements in their order, and rejects with the first error: CONSTRAINT_VIOLATION if SQLite refuses a row. Later ones may still run. */
 export type RunStatements = (statements: readonly SqlStatement[]) => Promise<readonly SqlResult[]>;
 
 /** What decides how a column stores a value. */

@@ -1,5 +1,8 @@
 /** The command `.import`: its options, and what it says. */
 import { createReadStream, statSync } from 'node:fs';
+import { mkdtempDisposable, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
 import {
@@ -12,11 +15,12 @@ import {
   previewImport,
   type Remedies,
   type RowCounts,
+  type RunStatements,
   valueModes,
 } from '../../formats/interface.ts';
 import { valuesTable } from '../terminal/sql-values.ts';
 import { fileError } from './file-error.ts';
-import { importFile, runnerOf, type ShellImport, withRollback } from './import-transactions.ts';
+import { atomically, importFile, runnerOf, type ShellImport } from './import-transactions.ts';
 import type { ShellSession } from './shell-session.ts';
 
 /** The arguments of `.import`, for its help. */
@@ -45,10 +49,11 @@ interface ImportArguments {
 /** Imports a CSV or JSON file into a table, or into a new one. @throws QuorateError INVALID_ARGUMENT; what `importFile` throws */
 export async function runImport(session: ShellSession, args: readonly string[], signal: AbortSignal): Promise<void> {
   const { file, table: name, options, isDryRun } = parseImport(args);
-  const canReadAgain = isRegularFile(file);
+  await using copy = isRegularFile(file) ? undefined : await mkdtempDisposable(path.join(tmpdir(), 'quorate-import-'));
+  const source = copy === undefined ? file : await copyPipe(file, copy.path, signal);
   const table = await describeTarget(name, runnerOf({ session, signal }));
-  const job = { fileName: file, open: () => bytesOf(file), table, options, remedies };
-  const task = { session, job, canReadAgain, signal };
+  const job = { fileName: file, open: () => bytesOf(source, signal), table, options, remedies };
+  const task = { session, job, signal };
   if (isDryRun) {
     return await showPreview(task);
   }
@@ -66,11 +71,18 @@ function isRegularFile(file: string): boolean {
   }
 }
 
-async function* bytesOf(file: string): AsyncGenerator<Uint8Array> {
+/** A file is read more than once, and a transaction must not wait for the program that writes into a pipe. Returns the path of the copy. */
+async function copyPipe(pipe: string, folder: string, signal: AbortSignal): Promise<string> {
+  const copy = path.join(folder, 'rows');
+  await writeFile(copy, bytesOf(pipe, signal));
+  return copy;
+}
+
+async function* bytesOf(file: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
   try {
-    yield* createReadStream(file);
+    yield* createReadStream(file, { signal });
   } catch (cause) {
-    throw fileError(cause);
+    throw signal.aborted ? new QuorateError('CANCELLED', 'the import was cancelled', { cause }) : fileError(cause);
   }
 }
 
@@ -162,7 +174,8 @@ function doubtText({ line, content }: FirstLine): string {
 
 /** @throws QuorateError the first reason why a row is refused, after the preview is printed */
 async function showPreview(task: ShellImport): Promise<void> {
-  const trial = { maxRows: maxTrialRows, withRollback: withRollback.bind(undefined, task) };
+  const withRollback = (work: (run: RunStatements) => Promise<void>) => atomically(task, 'rollback', work);
+  const trial = { maxRows: maxTrialRows, withRollback };
   const { report, counts, invalidRows, violations, reasons, isComplete } = await previewImport(task.job, trial);
   const { used, leftOut } = report.columnTexts();
   const { names, rows } = report.firstRowsTable();

@@ -1,4 +1,4 @@
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import {
   ConnectionSettings,
@@ -134,17 +134,22 @@ export class ShellSession implements Disposable {
     return results;
   }
 
-  /** Runs statements in a transaction that has no effect. @returns their error */
-  async tryOut(run: () => Promise<unknown>): Promise<QuorateError | undefined> {
+  /** Runs the queries of `work` in one transaction on the server, which is rolled back if they fail. */
+  async transact<Result>(
+    work: () => Promise<Result>,
+    ending: 'commit' | 'rollback',
+    signal: AbortSignal,
+  ): Promise<Result> {
+    await this.#begin({ deferred: true, loads: false, signal });
     try {
-      await this.#begin({ deferred: true, loads: false });
-      await run();
-      return undefined;
+      const result = await work();
+      requireNotCancelled(signal);
+      await this.transaction[ending]();
+      return result;
     } catch (error) {
-      return asQuorateError(error);
-    } finally {
       // The server also rolls back what is left open.
       await this.transaction.rollback().catch(() => {});
+      throw error;
     }
   }
 

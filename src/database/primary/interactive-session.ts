@@ -11,7 +11,7 @@ import {
   withOpenTransaction,
 } from '../../sqlite/interface.ts';
 import type { BeginOptions } from '../types.ts';
-import { excusedMsOf } from './long-work.ts';
+import { excusedMsOf, loadingMsOf } from './long-work.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
 import type { PrimaryPipeline } from './primary-pipeline.ts';
 import { transactionTimeout } from './write-errors.ts';
@@ -55,7 +55,7 @@ export class InteractiveSession {
     options.pipeline.running.resetProgress();
     this.#lastUsedAtMs = options.clock.monotonicMs();
     this.#deadlineMs = this.#lastUsedAtMs + totalMs;
-    this.#armTotalTimer();
+    this.#armTotalTimer(totalMs);
     this.#armIdleTimer(idleMs, idleMs);
   }
 
@@ -64,11 +64,17 @@ export class InteractiveSession {
     return this.#options.begin?.isGated;
   }
 
-  #armTotalTimer(): void {
-    const { timers, limits } = this.#options;
-    const expire = () => this.abort(transactionTimeout('total', limits.transactionTotalTimeoutMs));
-    this.#totalTimer?.cancel();
-    this.#totalTimer = timers.after(Math.max(0, this.#deadlineMs - this.#lastUsedAtMs), expire);
+  /** Statements move the deadline, so the timer checks it when it fires. */
+  #armTotalTimer(delayMs: number): void {
+    const { timers, clock, limits } = this.#options;
+    this.#totalTimer = timers.after(delayMs, () => {
+      const remainingMs = this.#deadlineMs - clock.monotonicMs();
+      if (remainingMs > 0) {
+        this.#armTotalTimer(remainingMs);
+      } else {
+        this.abort(transactionTimeout('total', limits.transactionTotalTimeoutMs));
+      }
+    });
   }
 
   #armIdleTimer(limitMs: number, delayMs: number): void {
@@ -104,7 +110,7 @@ export class InteractiveSession {
       if (interruption !== undefined) {
         this.abort(new QuorateError('TRANSACTION_CLOSED', interruption.message, { cause: interruption }));
       }
-      this.#countStatementTime(this.#lastUsedAtMs - sinceMs);
+      this.#countStatementTime(statement, this.#lastUsedAtMs - sinceMs);
     }
   }
 
@@ -113,13 +119,10 @@ export class InteractiveSession {
     return this.#workMs;
   }
 
-  #countStatementTime(durationMs: number): void {
-    const excusedMs = excusedMsOf(durationMs);
+  #countStatementTime(statement: Statement, durationMs: number): void {
+    const latestMs = this.#lastUsedAtMs + this.#options.limits.transactionTotalTimeoutMs;
     this.#workMs += durationMs;
-    if (excusedMs > 0 && !this.#hasEnded) {
-      this.#deadlineMs += excusedMs;
-      this.#armTotalTimer();
-    }
+    this.#deadlineMs = Math.min(latestMs, this.#deadlineMs + excusedMsOf(durationMs) + loadingMsOf(statement));
   }
 
   describe(sql: string): StatementDescription {

@@ -2,6 +2,7 @@
  * Time limits detect failures and careless clients, and should not end a migration of a large table. So the time of long statements is
  * not counted against them. `write-timeout` is the one limit for such statements.
  */
+import type { Statement } from '../../sqlite/interface.ts';
 
 /** Milliseconds from which a statement or transaction counts as long. */
 export const longWorkMs = 1_000;
@@ -12,6 +13,18 @@ export const replayTimeFactor = 3;
 /** The part of a statement's duration by which the total time limit of its transaction is extended, in milliseconds. */
 export function excusedMsOf(statementMs: number): number {
   return statementMs >= longWorkMs ? statementMs : 0;
+}
+
+/** Bytes of values for which a transaction gets one more millisecond. A client that sends them faster, such as an import, is not timed out. */
+const bytesPerExcusedMs = 256;
+
+/** The time that a statement earns with its values, in milliseconds. It only gives back time that the transaction has used. */
+export function loadingMsOf({ parameters = [] }: Statement): number {
+  let sizeBytes = 0;
+  for (const value of Array.isArray(parameters) ? parameters : Object.values(parameters)) {
+    sizeBytes += 8 + (typeof value === 'string' || value instanceof Uint8Array ? value.length : 0);
+  }
+  return sizeBytes / bytesPerExcusedMs;
 }
 
 /** How far a writer is with a long transaction; see `LongTransaction` in activity.proto. */

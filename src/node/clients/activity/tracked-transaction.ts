@@ -1,5 +1,5 @@
 import type { DatabaseLimits } from '../../../config/interface.ts';
-import { excusedMsOf, type ReadSnapshot, type StopRead } from '../../../database/interface.ts';
+import { excusedMsOf, loadingMsOf, type ReadSnapshot, type StopRead } from '../../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../../errors/interface.ts';
 import type { Clock } from '../../../runtime/interface.ts';
 import {
@@ -139,7 +139,8 @@ export class TrackedTransaction {
       }
       throw error;
     } finally {
-      this.#lockedAtMs += this.#excusedMsOfStatement;
+      const excusedMs = this.#excusedMsOfStatement + loadingMsOf(statement);
+      this.#lockedAtMs = Math.min(clock.monotonicMs(), this.#lockedAtMs + excusedMs);
       this.stopWrite = undefined;
       this.#runningStatement = undefined;
       this.#lastAnswerAtMs = clock.monotonicMs();
