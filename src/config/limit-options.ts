@@ -364,7 +364,7 @@ export const hranaOptions = defineOptions('Limits of Hrana', {
   ),
   hranaMaxConnectionStreams: option.integer(
     { default: 256, min: 1, max: 1_000_000 },
-    'Maximum number of open streams per WebSocket connection.',
+    'Maximum number of open streams per WebSocket connection. Up to 16 times as many wait for their turn, each for at most hrana-write-wait.',
   ),
   hranaMaxConnectionRequests: option.integer(
     { default: 1_024, min: 1, max: 1_000_000 },

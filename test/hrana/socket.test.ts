@@ -166,13 +166,22 @@ test('a number may be used again when its stream is closed, and one that is not 
 
 test('a connection has no more streams than the option says, and there are no more connections', () =>
   withSocket(async (socket) => {
-    const opened: Json[] = [];
-    for (const id of [1, 2, 3]) {
-      opened.push(await socket.ask({ type: 'open_stream', stream_id: id }));
+    const open = 3;
+    const waiting = 16 * open;
+    for (let id = 1; id < open + waiting; id += 1) {
+      assert.equal((await socket.ask({ type: 'open_stream', stream_id: id })).type, 'open_stream');
     }
+    assert.equal((await socket.ask({ type: 'open_stream', stream_id: 100 })).error.code, 'OVERLOADED');
+    assert.match((await socket.ask(onStream(execute('SELECT 1'), 100))).error.message, /limit of 3 streams/);
+    // These are more than the 8 requests that may be unanswered, and the connection is still read.
+    const queued = socket.sendTogether(Array.from({ length: 20 }, () => onStream(execute('SELECT 1'), open)));
+    const running = socket.send(onStream(execute('SELECT 2')));
+    assert.equal((await socket.next()).request_id, running);
+    const closing = socket.send({ type: 'close_stream', stream_id: 0 });
+    const answers = await Array.fromAsync([closing, ...queued], () => socket.next());
     assert.deepEqual(
-      opened.map(({ error }) => error?.code),
-      [undefined, undefined, 'OVERLOADED'],
+      answers.map(({ type }) => type),
+      answers.map(() => 'response_ok'),
     );
     const others = [await RawSocket.open(url), await RawSocket.open(url)];
     await assert.rejects(RawSocket.open(url), /503/);

@@ -24,6 +24,8 @@ function connection() {
     bufferedAmount: 0,
     isPaused: false,
     close: (code: number) => closed.push(code),
+    ping: () => {},
+    terminate: () => closed.push(1006),
   });
   const context = {
     node: {
@@ -35,8 +37,8 @@ function connection() {
   };
   const socket = Object.assign(new EventEmitter(), { write: () => {} });
   const opened = { client, socket, database: 'shop', trace: {}, onGreeted: () => {} };
-  new SocketConnection(context as unknown as HranaContext, opened as never);
-  return { client, closed, waiting: () => [...timers] };
+  const served = new SocketConnection(context as unknown as HranaContext, opened as never);
+  return { client, served, closed, waiting: () => [...timers] };
 }
 
 test('a client that does not say who it is loses its connection, and one that does keeps it', () => {
@@ -55,4 +57,16 @@ test('a client that does not say who it is loses its connection, and one that do
     [30_000],
   );
   known.client.emit('close');
+});
+
+test('a frozen client without requests keeps its connection', () => {
+  const { client, served, closed, waiting } = connection();
+  client.emit('message', Buffer.from('{"type":"hello"}'), false);
+  for (let ping = 0; ping < 10; ping += 1) {
+    waiting()[0]?.fire();
+  }
+  assert.deepEqual([served.isSilent, closed], [true, []]);
+  client.emit('pong');
+  assert.equal(served.isSilent, false);
+  client.emit('close');
 });

@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
@@ -25,6 +26,7 @@ import { heapCosts } from '../decoding/request-limits.ts';
 import { noteFailure } from '../grpc/rpc.ts';
 import type { JsonObject } from '../http/http-messages.ts';
 import { type HranaContext, hranaSpan, traceHeaders } from './hrana-context.ts';
+import { MessageCutter } from './message-cutter.ts';
 import { binaryMessage, type ClientMessage, type ConnectionRequest } from './request-decoder.ts';
 import { routedSocket } from './routes.ts';
 import { SocketStreams } from './socket-streams.ts';
@@ -36,6 +38,9 @@ const subprotocols = ['hrana3', 'hrana2', 'hrana1'] as const;
 
 /** Close code for a server that is stopping, https://www.rfc-editor.org/rfc/rfc6455#section-7.4.1. */
 const goingAway = 1001;
+
+/** The length to which an oversized message is cut, and by which it is recognized. */
+const cutLength = (maxRequestBytes: number): number => maxRequestBytes + 1;
 
 /** Hrana over WebSocket. */
 export class HranaSockets {
@@ -54,7 +59,9 @@ export class HranaSockets {
       clientTracking: false,
       // Compression costs more than it saves on a fast network, and needs memory for each connection.
       perMessageDeflate: false,
-      maxPayload: hranaMaxRequestBytes,
+      maxPayload: cutLength(hranaMaxRequestBytes),
+      // A message can be cut inside a character, so only whole ones are checked.
+      skipUTF8Validation: true,
       handleProtocols: (offered) => subprotocols.find((name) => offered.has(name)) ?? false,
     });
   }
@@ -68,7 +75,9 @@ export class HranaSockets {
   upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
     try {
       const database = this.#accept(request);
-      this.#server.handleUpgrade(request, socket, head, (client) => {
+      const cutter = new MessageCutter(cutLength(this.#context.limits.hranaMaxRequestBytes));
+      cutter.attachTo(request.socket);
+      this.#server.handleUpgrade(request, socket, cutter.filter(head), (client) => {
         const connection = new SocketConnection(this.#context, {
           client,
           socket: request.socket,
@@ -104,12 +113,24 @@ export class HranaSockets {
       );
     }
     const { hranaMaxConnections: limit } = this.#context.limits;
+    if (this.#connections.size >= limit) {
+      this.#evictSilent();
+    }
     const most = Math.max(0, ...countUsers(this.#users()).values());
     // If one user has most connections, the client may be another one: its hello tells.
     if (this.#connections.size >= (most * 2 < limit ? limit : limit * hardFactor)) {
       throw this.#overloaded();
     }
     return database;
+  }
+
+  /** Makes room by closing the oldest connection whose client answers no pings, if there is one. */
+  #evictSilent(): void {
+    const silent = this.#connections.values().find(({ isSilent }) => isSilent);
+    if (silent !== undefined) {
+      this.#connections.delete(silent);
+      silent.terminate();
+    }
   }
 
   /** @throws QuorateError OVERLOADED */
@@ -152,8 +173,14 @@ function refuse(socket: Duplex, error: QuorateError): void {
 /** https://www.rfc-editor.org/rfc/rfc6455#section-7.4.1 */
 const closeCodes = { unsupportedData: 1003, badText: 1007, policy: 1008, tooBig: 1009 } as const;
 
-/** Milliseconds between pings; a client that has not answered the last one is disconnected. */
+/** Milliseconds between pings. */
 const pingIntervalMs = 30_000;
+
+/**
+ * How much a request counts towards the limit of unanswered ones while its stream waits for a slot. If such requests stopped the reading,
+ * the commits that free the slots would not arrive.
+ */
+const waitingRequestWeight = 1 / 32;
 
 /** Milliseconds after which a token is checked again, because it may have expired or been revoked. */
 export const recheckIntervalMs = 5_000;
@@ -226,7 +253,7 @@ export class SocketConnection {
   #peer: Peer | undefined;
   /** Pings, and `end`: closes the connection of a client that does not authenticate, or does not confirm the closing. */
   readonly #schedule: Schedule;
-  #isAlive = true;
+  #unansweredPings = 0;
   /** A large message that waits for its turn, and those that have arrived with it. The connection reads no more meanwhile. */
   readonly #backlog: SocketMessage[] = [];
 
@@ -239,7 +266,7 @@ export class SocketConnection {
     this.#streams = new SocketStreams(context, database, socket, () => client.terminate());
     client.on('message', (data, isBinary) => this.#receive({ bytes: data as Buffer, isBinary }));
     client.on('pong', () => {
-      this.#isAlive = true;
+      this.#unansweredPings = 0;
     });
     client.on('error', () => client.terminate());
     client.once('close', () => this.#onClose());
@@ -258,7 +285,17 @@ export class SocketConnection {
   /** Usage of limited resources by this connection. */
   get usage(): ConnectionUsage {
     const { size: streams, cursorCount: cursors, stored } = this.#streams;
-    return { streams, cursors, stored, requests: this.#running, unreadBytes: this.#client.bufferedAmount };
+    return { streams, cursors, stored, requests: Math.ceil(this.#running), unreadBytes: this.#client.bufferedAmount };
+  }
+
+  /** Whether the client has left a ping unanswered until the next one. */
+  get isSilent(): boolean {
+    return this.#unansweredPings > 1;
+  }
+
+  /** Drops the connection without a word. */
+  terminate(): void {
+    this.#client.terminate();
   }
 
   /** Closes the connection and rolls back its transactions. */
@@ -308,12 +345,16 @@ export class SocketConnection {
     this.#disconnect(code, reason);
   }
 
+  /**
+   * A silent client without requests stays connected: it may be a frozen function, whose first query afterwards would fail. Its transactions
+   * end by their own timeouts, and if its machine is gone, TCP notices that from the pings.
+   */
   #ping(): void {
-    if (this.#isAlive) {
-      this.#isAlive = false;
-      this.#client.ping();
+    this.#unansweredPings += 1;
+    if (this.isSilent && this.#running > 0) {
+      this.terminate();
     } else {
-      this.#client.terminate();
+      this.#client.ping();
     }
   }
 
@@ -365,10 +406,24 @@ export class SocketConnection {
     if (this.#client.readyState !== this.#client.OPEN) {
       return;
     }
-    if (isBinary) {
+    const { hranaMaxRequestBytes: limitBytes } = this.#context.limits;
+    if (bytes.length > limitBytes) {
+      this.#refuseUnread(isBinary ? requestOf(bytes) : requestIdOf(bytes), oversizedError(limitBytes));
+    } else if (isBinary) {
       this.#handleBinary(bytes);
-    } else {
+    } else if (isUtf8(bytes)) {
       this.#handleText(bytes);
+    } else {
+      this.#disconnect(closeCodes.badText, 'the message is not UTF-8');
+    }
+  }
+
+  /** Answers a request that is too large to be decoded. Without its id, only the close of the connection can tell the client. */
+  #refuseUnread(requestId: number | undefined, error: QuorateError): void {
+    if (this.user !== undefined && requestId !== undefined) {
+      this.#sendError(requestId, this.#encode(error));
+    } else {
+      this.#disconnect(closeCodes.tooBig, noteFailure(this.#context, error).message);
     }
   }
 
@@ -418,13 +473,10 @@ export class SocketConnection {
         : this.#context.decoded.json(bytes, 'the message', { user, limits: this.#context.jsonLimits });
     } catch (thrown) {
       const error = asQuorateError(thrown);
-      const [, requestId] = requestHead.exec(bytes.toString('latin1', 0, requestHeadBytes)) ?? [];
       if (error.code === 'PROTOCOL_ERROR') {
         this.#disconnect(closeCodes.badText, error.message);
-      } else if (user !== undefined && requestId !== undefined) {
-        this.#sendError(Number(requestId), this.#encode(error));
       } else {
-        this.#disconnect(closeCodes.tooBig, noteFailure(this.#context, error).message);
+        this.#refuseUnread(requestIdOf(bytes), error);
       }
       return undefined;
     }
@@ -452,8 +504,9 @@ export class SocketConnection {
     }
     const endReceived = this.#context.received.reserve(this.#identity.user, sizeBytes);
     const release = hold.extend();
-    this.#begin();
     const { requestId, request } = message;
+    const weight = this.#streams.mustWait(request) ? waitingRequestWeight : 1;
+    this.#begin(weight);
     const respond = async () => {
       try {
         const response = await this.#answer(request, hold);
@@ -463,7 +516,7 @@ export class SocketConnection {
       } finally {
         release();
         endReceived();
-        this.#end();
+        this.#end(weight);
       }
     };
     const name = spanName(request);
@@ -535,15 +588,15 @@ export class SocketConnection {
   }
 
   /** Stops reading while too many requests are running. */
-  #begin(): void {
-    this.#running += 1;
-    if (this.#running === this.#context.limits.hranaMaxConnectionRequests) {
+  #begin(weight: number): void {
+    this.#running += weight;
+    if (this.#running >= this.#context.limits.hranaMaxConnectionRequests) {
       this.#client.pause();
     }
   }
 
-  #end(): void {
-    this.#running -= 1;
+  #end(weight: number): void {
+    this.#running -= weight;
     if (this.#running * 2 <= this.#context.limits.hranaMaxConnectionRequests) {
       this.#resume();
     }
@@ -572,6 +625,18 @@ export class SocketConnection {
       this.#client.terminate();
     }
   }
+}
+
+function requestIdOf(text: Buffer): number | undefined {
+  const [, requestId] = requestHead.exec(text.toString('latin1', 0, requestHeadBytes)) ?? [];
+  return requestId === undefined ? undefined : Number(requestId);
+}
+
+function oversizedError(limitBytes: number): QuorateError {
+  return new QuorateError('MESSAGE_TOO_LARGE', `the message exceeds ${limitBytes} bytes`, {
+    hint: 'Send less at once, or raise hrana-max-request-bytes. Blobs need a third more than their size.',
+    details: { limitBytes },
+  });
 }
 
 function needsTurn({ bytes }: SocketMessage): boolean {

@@ -4,9 +4,11 @@ import type { HeapHold } from '../decoding/decoded-requests.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type { ConnectionRequest, StreamRequest, WireBatch, WireRead } from './request-decoder.ts';
 import { CursorEntries, SqlStore, SqlStream } from './sql-stream.ts';
+import { type StreamSlot, StreamSlots } from './stream-slots.ts';
 
 interface OpenStream {
   readonly stream: SqlStream;
+  readonly slot: StreamSlot;
   /** Resolves when all earlier requests of the stream are answered. */
   tail: Promise<unknown>;
   /** An open cursor blocks other requests of the stream. */
@@ -29,6 +31,7 @@ export class SocketStreams {
   readonly #client: ConnectionAddresses;
   readonly #disconnect: () => void;
   readonly #store: SqlStore;
+  readonly #slots: StreamSlots;
   readonly #streams = new Map<number, OpenStream>();
   readonly #cursors = new Map<number, OpenCursor>();
 
@@ -39,10 +42,11 @@ export class SocketStreams {
     this.#disconnect = disconnect;
     this.#database = database;
     this.#store = new SqlStore(context);
+    this.#slots = new StreamSlots(context);
   }
 
   get size(): number {
-    return this.#streams.size;
+    return this.#slots.size;
   }
 
   get cursorCount(): number {
@@ -55,9 +59,17 @@ export class SocketStreams {
 
   /** The database that a request is about. */
   databaseOf(request: ConnectionRequest): string {
+    return this.#streamOf(request)?.stream.session.access.name ?? this.#database;
+  }
+
+  /** Whether the stream of a request waits for another one to be closed. */
+  mustWait(request: ConnectionRequest): boolean {
+    return this.#streamOf(request)?.slot.isWaiting === true;
+  }
+
+  #streamOf(request: ConnectionRequest): OpenStream | undefined {
     const ofCursor = 'cursorId' in request ? this.#cursors.get(request.cursorId)?.owner : undefined;
-    const open = 'streamId' in request ? this.#streams.get(request.streamId) : ofCursor;
-    return open?.stream.session.access.name ?? this.#database;
+    return 'streamId' in request ? this.#streams.get(request.streamId) : ofCursor;
   }
 
   /** Runs a request and returns the response as JSON, or the answer to a read as a binary message. @throws QuorateError */
@@ -96,35 +108,30 @@ export class SocketStreams {
   }
 
   #onStream(open: OpenStream, request: StreamRequest): Promise<string> {
-    return inTurn(open, () => open.stream.run(request, open.stream.newBudget()));
+    return runInTurn(open, () => open.stream.run(request, open.stream.newBudget()));
   }
 
   #read(read: WireRead): Promise<Buffer> {
     const open = this.#unlocked(read.streamId);
     // The client may delete the text before its turn comes.
     const sql = this.#store.textOf(read);
-    return inTurn(open, () => open.stream.read(read, sql));
+    return runInTurn(open, () => open.stream.read(read, sql));
   }
 
   #open(streamId: number, database: string, identity: Identity): void {
-    const { hranaMaxConnectionStreams } = this.#context.limits;
     if (this.#streams.has(streamId)) {
       throw new QuorateError('PROTOCOL_ERROR', `stream ${streamId} is already open`);
     }
-    if (this.#streams.size >= hranaMaxConnectionStreams) {
-      throw new QuorateError('OVERLOADED', `limit of ${hranaMaxConnectionStreams} streams per connection reached`, {
-        hint: 'Close unused streams, or raise hrana-max-connection-streams.',
-      });
-    }
     const access = new DatabaseAccess(this.#context.sql, database, identity, this.#client);
     const stream = new SqlStream(this.#context, access, this.#store);
-    this.#streams.set(streamId, { stream, tail: Promise.resolve(), cursorId: undefined });
+    const slot = this.#slots.take();
+    this.#streams.set(streamId, { stream, slot, tail: slot.settled, cursorId: undefined });
   }
 
   #stream(streamId: number): OpenStream {
     const open = this.#streams.get(streamId);
     if (open === undefined) {
-      throw new QuorateError('STREAM_NOT_OPEN', `stream ${streamId} is not open`);
+      throw this.#slots.notOpenError(streamId);
     }
     return open;
   }
@@ -143,6 +150,10 @@ export class SocketStreams {
   async #close({ streamId, atOnce }: { streamId: number; atOnce: boolean }): Promise<string> {
     const open = this.#stream(streamId);
     this.#streams.delete(streamId);
+    if (atOnce) {
+      open.slot.abandon();
+    }
+    open.slot.release();
     if (open.cursorId !== undefined) {
       this.#forgetCursor(open.cursorId);
     }
@@ -166,7 +177,7 @@ export class SocketStreams {
   async #fetch({ cursorId, maxCount }: { cursorId: number; maxCount: number }): Promise<string> {
     const cursor = this.#cursor(cursorId);
     const { owner, entries } = cursor;
-    const texts = await inTurn(owner, () => entries.next(maxCount));
+    const texts = await runInTurn(owner, () => entries.next(maxCount));
     this.#countRows(cursorId, cursor);
     return `{"type":"fetch_cursor","entries":[${texts.join(',')}],"done":${entries.isDone}}`;
   }
@@ -206,12 +217,21 @@ export class SocketStreams {
   async closeAll(): Promise<void> {
     const streams = [...this.#streams.values()];
     this.#streams.clear();
+    this.#slots.abandonAll();
     this.#store.release();
     for (const cursorId of this.#cursors.keys()) {
       this.#forgetCursor(cursorId);
     }
     await Promise.all(streams.map(({ stream }) => stream.close()));
   }
+}
+
+/** Like `inTurn`, for a request that needs the slot of its stream. */
+function runInTurn<Result>(open: OpenStream, request: () => Promise<Result>): Promise<Result> {
+  return inTurn(open, () => {
+    open.slot.require();
+    return request();
+  });
 }
 
 /** Runs an action after all earlier requests of the stream. */
