@@ -11,7 +11,7 @@ import {
   type Writer,
   type WriterChannel,
 } from '../database/interface.ts';
-import { assertInvariant, type ErrorCode, isQuorateError, QuorateError } from '../errors/interface.ts';
+import { assertInvariant, isQuorateError, QuorateError } from '../errors/interface.ts';
 import {
   type ChangeSubscription,
   CollectionAdministration,
@@ -35,7 +35,7 @@ import {
   visibleClusterStatus,
   writerOf,
 } from '../node/interface.ts';
-import { holdsInTime, whenResolved } from '../runtime/interface.ts';
+import { whenResolved } from '../runtime/interface.ts';
 import { createEmptyInGroup, createInGroup, deleteEverywhere } from '../server/interface.ts';
 import type { Statement } from '../sqlite/interface.ts';
 import { missingExtension } from '../sqlite/interface.ts';
@@ -57,12 +57,6 @@ export interface SharedDatabase extends Pick<Attachment, 'directory' | 'limits'>
 }
 
 type Handlers = { [K in HostCall]: (request: HostCalls[K]['request']) => Promise<HostCalls[K]['answer']> };
-
-/** Errors of a creation that say that the database exists, or will in a moment. */
-const existing: ReadonlySet<ErrorCode> = new Set(['DATABASE_EXISTS', 'GROUP_EXISTS']);
-
-/** How often to look for a database that others create, in milliseconds. */
-const ensureTickMs = 10;
 
 /** Maximum number of problems in a health report. One failure can affect thousands of databases. */
 const maxProblems = 100;
@@ -311,26 +305,24 @@ export class NodeHost {
 
   /** In a cluster, others may be creating it, too. */
   async #ensure(name: string): Promise<undefined> {
-    const { databases, runtime, options } = this.#node;
-    const wait = { limitMs: options.limits.groupWriteWaitMs, tickMs: ensureTickMs };
-    const isThere = () => databases.has(name) && databases.creations.stateOf(name) !== 'running';
-    let cause: unknown;
+    const { databases } = this.#node;
     await this.#node.groups?.creator.settleInterruptedCreation(name);
     await pinCopy(this.#node, name);
     if (!databases.has(name)) {
       try {
         return await this.#create(name);
       } catch (error) {
-        if (!isQuorateError(error) || !existing.has(error.code)) {
+        if (!isQuorateError(error) || error.code !== 'DATABASE_EXISTS') {
           throw error;
         }
-        cause = error;
         await pinCopy(this.#node, name);
       }
     }
-    if (!(await holdsInTime(runtime, wait, isThere))) {
-      const message = `database ${name} is still being created`;
-      throw cause ?? new QuorateError('UNAVAILABLE', message, { hint: 'Retry in a moment.' });
+    if (databases.isCreating(name)) {
+      await this.#node.awaitContent(name);
+    }
+    if (!databases.has(name) || databases.isCreating(name)) {
+      throw new QuorateError('UNAVAILABLE', `database ${name} is still being created`, { hint: 'Retry in a moment.' });
     }
     return undefined;
   }

@@ -207,7 +207,7 @@ async function runElsewhere(
   throw noCopyAnswersError(database, outcome.reasons);
 }
 
-/** If the coordinator is a bucket, waits for a database that this node has yet to get from there. @throws QuorateError UNAVAILABLE */
+/** Waits for a database that is being created, or that this node has yet to get from its bucket. @throws QuorateError UNAVAILABLE */
 async function awaitRestored(
   { node }: RpcContext,
   { operation, route }: Pick<RoutedMethod, 'operation' | 'route'>,

@@ -1,5 +1,5 @@
 import type { PlacementRule } from '../../cluster/interface.ts';
-import { isQuorateError } from '../../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
   checkNewDatabase,
   deleteUnreachableDatabase,
@@ -22,8 +22,10 @@ export async function createInGroup(
   create: () => Promise<void>,
   rule?: PlacementRule,
 ): Promise<void> {
-  await checkCreation(context, name, rule);
-  await createWithLearners(context, name, create, rule);
+  await withRivals(context, name, async () => {
+    await checkCreation(context, name, rule);
+    await createWithLearners(context, name, create, rule);
+  });
 }
 
 /** Like `createInGroup`, for a database without content. A primary is created in one step if its cluster allows that. */
@@ -34,17 +36,55 @@ export async function createEmptyInGroup(
   rule?: PlacementRule,
 ): Promise<void> {
   const { databases, groups, address } = context.node;
-  await checkCreation(context, name, rule);
-  try {
+  await withRivals(context, name, async () => {
+    await checkCreation(context, name, rule);
     const isPrimary = newDatabaseSettings(name, request, address).role === 'primary';
-    if (isPrimary && (await groups?.creator.createInOneStep(name, rule))) {
-      return;
+    if (!(isPrimary && (await groups?.creator.createInOneStep(name, rule)))) {
+      await createWithLearners(context, name, async () => void (await databases.create(name, request)), rule);
     }
-  } catch (error) {
-    await reportLostRace(context, name, error);
-    throw error;
+  });
+}
+
+/**
+ * Runs a creation that others may attempt at the same time, on any node. Programs ignore DATABASE_EXISTS and go on, so a loser reports it
+ * only when the database can be used here.
+ */
+export async function withRivals<Result>(
+  { node }: Context,
+  name: string,
+  create: () => Promise<Result>,
+): Promise<Result> {
+  try {
+    return await create();
+  } catch (thrown) {
+    const error = asQuorateError(thrown);
+    const isTaken = error.code === 'DATABASE_EXISTS' || error.code === 'GROUP_EXISTS';
+    if (isTaken || (error.code === 'UNAVAILABLE' && node.databases.isCreating(name))) {
+      await awaitRival(node, name, error);
+    }
+    throw thrown;
   }
-  await createWithLearners(context, name, async () => void (await databases.create(name, request)), rule);
+}
+
+/** Returns if the error of the lost creation still holds. @throws QuorateError DATABASE_EXISTS, UNAVAILABLE */
+async function awaitRival(node: Node, name: string, { code }: QuorateError): Promise<void> {
+  const hint = 'Try again in a moment.';
+  if (code === 'GROUP_EXISTS') {
+    // This brings the map of the node up to date, from which it learns that it gets a copy.
+    await node.groups?.storeOf(name).read();
+  } else if (!node.awaitsContent(name)) {
+    return;
+  }
+  await node.awaitContent(name);
+  if (node.awaitsContent(name)) {
+    throw new QuorateError('UNAVAILABLE', `database ${name} is still being created`, { hint });
+  }
+  node.databases.checkNewName(name);
+  await checkNewDatabase(node, name, undefined);
+  // A group to which this node does not belong keeps its own error.
+  if (code !== 'GROUP_EXISTS') {
+    throw new QuorateError('UNAVAILABLE', `another creation of ${name} has failed meanwhile`, { hint });
+  }
 }
 
 /** Checks that the cluster lets this node create a database. @throws QuorateError DATABASE_EXISTS, UNAVAILABLE … */
@@ -82,15 +122,7 @@ export async function includeInGroup({ node }: Context, name: string, rule?: Pla
     if (!node.databases.isInGroup(name) && !node.databases.creations.mayHaveGroup(name)) {
       await node.databases.delete(name);
     }
-    await reportLostRace({ node }, name, error);
     throw error;
-  }
-}
-
-/** @throws QuorateError DATABASE_EXISTS if a creation has failed because another node has created the same name meanwhile */
-async function reportLostRace({ node }: Context, name: string, error: unknown): Promise<void> {
-  if (isQuorateError(error) && error.code === 'GROUP_EXISTS' && !node.databases.has(name)) {
-    await checkNewDatabase(node, name, undefined);
   }
 }
 

@@ -11,7 +11,7 @@ import type { Clock } from '../../runtime/interface.ts';
 import { hubReplicaNameOf } from '../../sqlite/interface.ts';
 import { scanJson } from '../decoding/json-scan.ts';
 import { commandLimits } from '../decoding/request-limits.ts';
-import { checkCreation, includeInGroup } from './grouped-databases.ts';
+import { checkCreation, includeInGroup, withRivals } from './grouped-databases.ts';
 import {
   authenticate,
   callerGone,
@@ -44,9 +44,11 @@ export function multiService(context: RpcContext): Methods<MultiServer> {
       audit: 'multi.join',
       async run(request) {
         const { database } = request;
-        await checkCreation(context, database);
-        const createGroup = () => includeInGroup(context, database);
-        return await statusAfter(context, database, commands.join(request, createGroup));
+        const join = async (): Promise<void> => {
+          await checkCreation(context, database);
+          await commands.join(request, () => includeInGroup(context, database));
+        };
+        return await statusAfter(context, database, withRivals(context, database, join));
       },
     },
     leave: {

@@ -51,6 +51,7 @@ import { ManagedDatabase } from './managed-database.ts';
  */
 export class DatabaseCatalog {
   readonly #services: NodeServices;
+  readonly #beingAdded = new Set<string>();
   readonly #databases = new Map<string, ManagedDatabase>();
   /** Cache of `list`; undefined after a change. */
   #sortedCache: readonly ManagedDatabase[] | undefined;
@@ -407,6 +408,7 @@ export class DatabaseCatalog {
   ): Promise<ManagedDatabase> {
     this.checkNewName(name);
     const database = new ManagedDatabase(name, this.#services, state);
+    this.#beingAdded.add(name);
     this.#setOrDelete(name, database);
     try {
       await database.create(make);
@@ -415,7 +417,14 @@ export class DatabaseCatalog {
       this.#setOrDelete(name, undefined);
       this.#services.directory.discardDatabase(name);
       throw asQuorateError(error);
+    } finally {
+      this.#beingAdded.delete(name);
     }
+  }
+
+  /** Whether this node is making the files of a new database, or its group. */
+  isCreating(name: string): boolean {
+    return this.#beingAdded.has(name) || this.creations.stateOf(name) === 'running';
   }
 
   #setOrDelete(name: string, database: ManagedDatabase | undefined): void {

@@ -175,17 +175,16 @@ export class DatabaseAccess {
     return this.#endpoint.node.groups?.placement?.isEnabled === true;
   }
 
-  /** Whether the coordinator is a bucket, from which this node has yet to get the database. */
-  get #isUnrestored(): boolean {
-    return this.#endpoint.node.groups?.policy.gate.isOpen(this.name) === false;
-  }
-
   /** Checks the permission, and runs a request on the node that can answer it now. */
   #route<Result>(permission: SqlPermission, request: RoutedRequest<Result>): Promise<Result> {
     this.#authorize(permission);
-    if (this.#isUnrestored) {
-      return this.#endpoint.node.awaitContent(this.name).then(() => request.local(request.lockTimeoutMs));
-    }
+    const { node } = this.#endpoint;
+    return node.awaitsContent(this.name)
+      ? node.awaitContent(this.name).then(() => this.#dispatch(request))
+      : this.#dispatch(request);
+  }
+
+  #dispatch<Result>(request: RoutedRequest<Result>): Promise<Result> {
     return this.#isPlaced
       ? this.#endpoint.node.sqlProxy.run(this.name, this.identity, request)
       : request.local(request.lockTimeoutMs);
@@ -443,7 +442,7 @@ export class DatabaseAccess {
     const mayBeElsewhere =
       this.#isPlaced &&
       (!node.databases.has(this.name) || node.requirePlacement().remoteMembers(this.name) !== undefined);
-    const managed = mayBeElsewhere || this.#isUnrestored ? undefined : this.#localCopy;
+    const managed = mayBeElsewhere || node.awaitsContent(this.name) ? undefined : this.#localCopy;
     managed?.requireOpenOrIdle();
     const tracked = node.activity.trackTransaction(this);
     const begin = async () => {

@@ -14,7 +14,7 @@ import {
   DirectConnectionBudget,
   GrpcReplicationTransport,
 } from '../../../replication/interface.ts';
-import { backgroundWork, type Runtime, Slots } from '../../../runtime/interface.ts';
+import { backgroundWork, holdsInTime, type Runtime, Slots } from '../../../runtime/interface.ts';
 import { cutsTextAtNul, missingExtension } from '../../../sqlite/interface.ts';
 import {
   type CertificateStatus,
@@ -84,6 +84,9 @@ import { chooseMode, requireAdmission } from './choose-mode.ts';
 
 /** Default interval of polling a followed server for new databases, in milliseconds. */
 const defaultDiscoveryIntervalMs = 2_000;
+
+/** How often a request looks whether its database has been created, in milliseconds. */
+const creationTickMs = 10;
 
 /** What is opened before a node is built. */
 interface OpenedParts {
@@ -728,9 +731,24 @@ export class Node implements AsyncDisposable {
     this.#isDraining = true;
   }
 
-  /** If the coordinator is a bucket, waits until this node has a database from there. @throws QuorateError UNAVAILABLE with the reason */
+  /** Whether a request must call `awaitContent` first. */
+  awaitsContent(database: string): boolean {
+    return this.#groups?.policy.gate.isOpen(database) === false || this.#isBeingCreated(database);
+  }
+
+  /**
+   * Waits for a database that is being created, here or on another node, or that this node has yet to get from its bucket.
+   * @throws QuorateError UNAVAILABLE with the reason if the bucket takes too long. After a creation that does, the request meets the
+   *   database as it is.
+   */
   async awaitContent(database: string): Promise<void> {
-    await this.#groups?.policy.gate.wait(database, { limitMs: this.options.limits.groupWriteWaitMs });
+    const limitMs = this.options.limits.groupWriteWaitMs;
+    await holdsInTime(this.runtime, { limitMs, tickMs: creationTickMs }, () => !this.#isBeingCreated(database));
+    await this.#groups?.policy.gate.wait(database, { limitMs });
+  }
+
+  #isBeingCreated(database: string): boolean {
+    return this.databases.isCreating(database) || this.#groups?.creator.awaitsCopy(database) === true;
   }
 
   /** See `ClusterMode`. */

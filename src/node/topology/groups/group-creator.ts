@@ -69,6 +69,19 @@ export class GroupCreator {
     return this.#starting.has(name);
   }
 
+  /** Whether the group of a database lists this node, which has yet to get the content and cannot pass requests on meanwhile. */
+  awaitsCopy(name: string): boolean {
+    const { databases, coordination, identity, placement, automaticMembership } = this.#options;
+    const copy = databases.find(name);
+    // A bucket has a wait of its own, and nothing arrives in a copy that is unloaded or has failed.
+    if (automaticMembership !== undefined || (copy && (copy.databaseId !== undefined || copy.state !== 'open'))) {
+      return false;
+    }
+    const { config } = coordination.map.group(name);
+    const isListed = config?.members.some(({ nodeId, witness }) => nodeId === identity.nodeId && !witness) === true;
+    return isListed && config?.deleted !== true && placement?.isEnabled !== true;
+  }
+
   /** Creates a group for a primary of this node. @throws QuorateError WRONG_ROLE, GROUP_EXISTS, COORDINATOR_UNAVAILABLE … */
   async create(request: wire.CreateGroupRequest): Promise<wire.Group> {
     const { databases, identity, self, automaticMembership } = this.#options;
