@@ -57,18 +57,22 @@ function isPositional(parameters: SqlParameters): parameters is readonly SqlValu
 }
 
 /** The fields of a request that set pragmas. */
-type WirePragmas = Pick<TransactionBegin, 'foreignKeysOff' | 'legacyAlterTable' | 'deferForeignKeys'>;
+type WirePragmas = Pick<
+  TransactionBegin,
+  'foreignKeysOff' | 'legacyAlterTable' | 'deferForeignKeys' | 'doubleQuotedStringsOff'
+>;
 
 export function toWirePragmas(pragmas: TransactionPragmas = {}): WirePragmas {
   const { foreignKeys = true, legacyAlterTable = false, deferForeignKeys = false } = pragmas;
-  return { foreignKeysOff: !foreignKeys, legacyAlterTable, deferForeignKeys };
+  const doubleQuotedStringsOff = pragmas.doubleQuotedStrings === false || undefined;
+  return { foreignKeysOff: !foreignKeys, legacyAlterTable, deferForeignKeys, doubleQuotedStringsOff };
 }
 
 /** Returns undefined if all pragmas have their defaults. */
 export function fromWirePragmas(wire: WirePragmas): TransactionPragmas | undefined {
-  const { foreignKeysOff, legacyAlterTable, deferForeignKeys } = wire;
-  return foreignKeysOff || legacyAlterTable || deferForeignKeys
-    ? { foreignKeys: !foreignKeysOff, legacyAlterTable, deferForeignKeys }
+  const { foreignKeysOff, legacyAlterTable, deferForeignKeys, doubleQuotedStringsOff } = wire;
+  return foreignKeysOff || legacyAlterTable || deferForeignKeys || doubleQuotedStringsOff
+    ? { foreignKeys: !foreignKeysOff, legacyAlterTable, deferForeignKeys, doubleQuotedStrings: !doubleQuotedStringsOff }
     : undefined;
 }
 

@@ -73,6 +73,7 @@ export type {
   AppliedPosition,
   CapturedTransaction,
   ConnectionCounters,
+  Dialect,
   EarlierChunks,
   SqlParameters,
   SqlValue,

@@ -49,12 +49,6 @@ const differences: readonly Difference[] = [
     calls: [({ db }) => db.prepare('SELECT 1').resetStats()],
   },
   {
-    subject: '`enableDoubleQuotedStringLiterals`',
-    here: 'is always on: a name in double quotes that matches no column is a string',
-    outcome: /^text$/,
-    calls: [({ db }) => db.prepare('SELECT "text" AS a').get().a],
-  },
-  {
     subject: 'setting `limits`, URI parameters other than `mode`',
     here: 'are refused',
     outcome: refusal,

@@ -335,6 +335,14 @@ const ofStatements: readonly AllowedDifference[] = [
     examples: [program('CREATE TEMP TABLE t (a)', insert)],
   },
   {
+    id: 'double-quoted-strings',
+    paths: apiAndHrana,
+    subject: 'a name in double quotes that matches no column',
+    here: 'is a string, as in libSQL. better-sqlite3, `node:sqlite` and their replacements refuse it',
+    treat: treatments.omitUnknownQuotedNames,
+    examples: [program('SELECT "person" AS a')],
+  },
+  {
     id: 'attach',
     paths: replicated,
     subject: '`ATTACH`',

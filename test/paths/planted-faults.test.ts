@@ -45,6 +45,15 @@ const faults: Readonly<Record<string, () => Fault>> = {
       const isLost = outcome.code === 'RangeError' && isSql(step) && step.sql.includes('checked_sum');
       return isLost ? { rows: [], inTransaction: own.inTransaction } : outcome;
     },
+  'a name in double quotes that matches no column is a string':
+    () =>
+    (step, { own }) => {
+      const outcome = own.take(step);
+      const [, name] = /^no such column: "(.*)" - /.exec(String(outcome.message)) ?? [];
+      return name !== undefined && isSql(step)
+        ? own.take({ ...step, sql: step.sql.replaceAll(`"${name}"`, `'${name}'`) })
+        : outcome;
+    },
   'a failed COMMIT ends the transaction':
     () =>
     (step, { own }) => {

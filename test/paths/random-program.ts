@@ -2,6 +2,7 @@
 import { RandomSource } from '../random-source.ts';
 import { functionNames } from './functions.ts';
 import type { Side, Step } from './program.ts';
+import { quotedNameSteps } from './random-quoted-names.ts';
 import { RandomStatements, type Statement } from './random-statements.ts';
 
 const movesPerHalf = 30;
@@ -38,6 +39,7 @@ class ProgramWriter {
     this.#steps.push({ kind: 'commit', on: 0 });
     this.#half();
     this.#steps.push({ kind: 'switchover', to: other(first) });
+    this.#steps.push(...quotedNameSteps(new RandomSource(this.#seed)));
     this.#half();
     return this.#steps;
   }

@@ -4,6 +4,7 @@ import { calls } from './functions.ts';
 import { hranaPaths, isAmong, isImpatient } from './paths.ts';
 import { type Context, type Expectation, OneOf, type Treatment } from './plan.ts';
 import { type ConnectionStep, isSql, type Outcome, type SqlStep } from './program.ts';
+import { quotedTable } from './random-quoted-names.ts';
 import type { Taken } from './reference.ts';
 
 const anything = /./;
@@ -72,6 +73,11 @@ export const refuseBuiltInAggregate = ofStatements((step, context) =>
   context.reference.defined(step.on).has('max') && calls(step.sql, ['max'])
     ? refuseOnWriter(step, context)
     : context.next(step),
+);
+
+/** better-sqlite3 cannot show what a statement does if its unknown names are strings. */
+export const omitUnknownQuotedNames = ofStatements((step, { reference, next }) =>
+  step.sql.includes(quotedTable) && !reference.canPrepare(step) ? [] : next(step),
 );
 
 export const quorateErrorCodes: Treatment = (step, { next }) =>

@@ -9,6 +9,7 @@ import {
 import { errorCodes, isQuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import {
+  type Dialect,
   functionOnlyInQueriesError,
   hasSameSignature,
   noFunctions,
@@ -26,6 +27,7 @@ export interface ConnectionWriterOptions {
   readonly ownWriter: OwnWriter;
   readonly positions: SharedPositions;
   readonly clock: Clock;
+  readonly dialect: Dialect;
   /** Whether writes may return while they are provisional. */
   readonly isGated: boolean;
   /** How long a write waits for the lock now, in milliseconds. */
@@ -73,8 +75,9 @@ export class ConnectionWriter {
   }
 
   /** Runs a statement in a transaction of its own. */
-  transact(statement: Statement, pragmas: TransactionPragmas | undefined): StatementResult {
-    const { ownWriter, isGated } = this.#options;
+  transact(statement: Statement, settings: TransactionPragmas | undefined): StatementResult {
+    const { ownWriter, isGated, dialect } = this.#options;
+    const pragmas = settings === undefined ? dialect : { ...settings, ...dialect };
     const timeoutMs = this.#options.timeoutMs();
     using _guard = this.#guardFunctions(statement.sql);
     this.#receiveAcknowledgements();
@@ -107,8 +110,14 @@ export class ConnectionWriter {
   }
 
   #beginOn(writer: BlockingWriter, pragmas: TransactionPragmas | undefined, lockTimeoutMs: number): WriteTransaction {
-    const { isGated } = this.#options;
-    const { transaction: number, position } = writer.begin({ ...pragmas, lockTimeoutMs, staysOpen: true, isGated });
+    const { isGated, dialect } = this.#options;
+    const { transaction: number, position } = writer.begin({
+      ...pragmas,
+      ...dialect,
+      lockTimeoutMs,
+      staysOpen: true,
+      isGated,
+    });
     return { writer, number, position };
   }
 

@@ -277,8 +277,8 @@ function openEngine(given: string | Uint8Array, options: DatabaseOptions): Opene
   const engine = converted(() => {
     requireNodeFeatures();
     return memory
-      ? new MemoryEngine({ content, readonly, timeoutMs: timeoutMs ?? usualTimeoutMs })
-      : openFile(file, { readonly, fileMustExist, timeoutMs });
+      ? new MemoryEngine({ content, readonly, timeoutMs: timeoutMs ?? usualTimeoutMs, doubleQuotedStrings: false })
+      : openFile(file, { readonly, fileMustExist, timeoutMs, doubleQuotedStrings: false });
   });
   return { engine, log: verbose ?? undefined, name, readonly, memory };
 }

@@ -13,6 +13,7 @@ import {
   warn,
   warnOnce,
 } from '../../runtime/interface.ts';
+import type { MemoryOptions } from '../../sqlite/interface.ts';
 import { BlockingHost, type BlockingNode } from '../blocking-host.ts';
 import { warningOf } from '../files/file-problems.ts';
 import { orderlyExitCodes } from '../host-client.ts';
@@ -35,7 +36,12 @@ export interface FileOptions {
   readonly readonly: boolean;
   readonly fileMustExist: boolean;
   readonly timeoutMs: number | undefined;
+  /** See `Dialect`. */
+  readonly doubleQuotedStrings: boolean;
 }
+
+/** What a connection needs that reads a file without its node. */
+type PlainOptions = Pick<MemoryOptions, 'timeoutMs' | 'doubleQuotedStrings'>;
 
 /** A node of which this thread has files open. */
 interface UsedNode {
@@ -104,7 +110,8 @@ function isNewFile({ directory, relativePath }: FileLocation): boolean {
 function connect(location: FileLocation, options: FileOptions): Engine {
   const { file } = location;
   const settings = settingsAt(location, options);
-  const { readonly, fileMustExist, timeoutMs = settings.defaultTimeoutMs } = options;
+  const { readonly, fileMustExist, timeoutMs = settings.defaultTimeoutMs, doubleQuotedStrings } = options;
+  const connection = { timeoutMs, doubleQuotedStrings };
   if (!readonly) {
     refuseMissedSettings(location);
   }
@@ -115,7 +122,7 @@ function connect(location: FileLocation, options: FileOptions): Engine {
     throw missingFileError();
   }
   if (isNew && !isMissing && staysPlain(location, settings, options)) {
-    return openPlain(location, timeoutMs);
+    return openPlain(location, connection);
   }
   if (isNew) {
     // Creating a database is a write too.
@@ -125,13 +132,13 @@ function connect(location: FileLocation, options: FileOptions): Engine {
   holder[registry] ??= new OpenFiles(BlockingHost.start(clock, { hasBucket: settings.restoresFiles }));
   try {
     const open = holder[registry].open(location, settings, { readonly, mustExist, timeoutMs });
-    return 'connect' in open ? open.connect({ readonly, timeoutMs }) : openUnadopted(location, open, timeoutMs);
+    return 'connect' in open ? open.connect({ readonly, ...connection }) : openUnadopted(location, open, connection);
   } catch (error) {
     if (!isQuorateError(error) || error.code !== 'DATABASE_NOT_FOUND') {
       throw error;
     }
     if (readonly && nodeFileSystem.existsSync(file)) {
-      return openPlain(location, timeoutMs);
+      return openPlain(location, connection);
     }
     throw missingFileError(error);
   }
@@ -144,22 +151,22 @@ function mayRestore({ directory }: FileLocation, { restoresFiles, upstream, host
 }
 
 /** Reads a file that has no database. */
-function openPlain({ file, relativePath, settingsFile }: FileLocation, timeoutMs: number): Engine {
+function openPlain({ file, relativePath, settingsFile }: FileLocation, options: PlainOptions): Engine {
   if (relativePath === '' && nodeFileSystem.existsSync(settingsFile)) {
     warnOnce(`${settingsFile} has no effect until ${file} is opened for writing.`);
   }
-  return new MemoryEngine({ file, timeoutMs });
+  return new MemoryEngine({ file, ...options });
 }
 
 /** Reads a file as another program has left it. Its problems end with the next takeover, which begins a new content. */
 function openUnadopted(
   { file, directory }: FileLocation,
   { name, problems = [] }: OpenedFile,
-  timeoutMs: number,
+  options: PlainOptions,
 ): Engine {
   const content = () => readSettings(nodeFileSystem, path.join(directory, 'databases', name)).content;
   const unadopted = content();
-  return new MemoryEngine({ file, timeoutMs }, () => (content() === unadopted ? problems : []));
+  return new MemoryEngine({ file, ...options }, () => (content() === unadopted ? problems : []));
 }
 
 /** Whether a file without a database is only read, and cannot get its content from elsewhere. It then stays as it is. */

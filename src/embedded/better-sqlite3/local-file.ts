@@ -1,6 +1,6 @@
 import { contentPath, type Position, type SharedPositions, sqlitePath } from '../../database/interface.ts';
 import { createNodeRuntime, isFastPathOn } from '../../runtime/interface.ts';
-import { type ProgramFunction, ReadConnection } from '../../sqlite/interface.ts';
+import { type Dialect, type ProgramFunction, ReadConnection } from '../../sqlite/interface.ts';
 
 const { timers } = createNodeRuntime();
 
@@ -17,6 +17,7 @@ export interface LocalFileOptions {
   readonly beforeOpen: () => void;
   /** Functions of each connection. */
   readonly functions: readonly ProgramFunction[];
+  readonly dialect: Dialect;
 }
 
 /** The connection of this thread to the file of a database, for reads. */
@@ -55,14 +56,14 @@ export class LocalFile {
   }
 
   get #opened(): ReadConnection {
-    const { positions, directory, functions, beforeOpen } = this.#options;
+    const { positions, directory, functions, dialect, beforeOpen } = this.#options;
     const content = positions.get('content');
     const isOutdated = content !== this.#content || this.#connection?.isSingleUse === true;
     if (this.#connection === undefined || (isOutdated && !this.#isPinned && this.#holds === 0)) {
       this.close();
       beforeOpen();
       this.#content = content;
-      this.#connection = ReadConnection.open(sqlitePath(contentPath(directory, content)));
+      this.#connection = ReadConnection.open(sqlitePath(contentPath(directory, content)), dialect);
       this.#connection.define(functions);
     }
     return this.#connection;

@@ -1,7 +1,7 @@
 import process from 'node:process';
 import { contentPath, OutputGate, SharedPositions } from '../../database/interface.ts';
 import { type Clock, warn, warnOnce } from '../../runtime/interface.ts';
-import { ConnectionSettings } from '../../sqlite/interface.ts';
+import { ConnectionSettings, type Dialect } from '../../sqlite/interface.ts';
 import type { BlockingNode } from '../blocking-host.ts';
 import { AdoptedFile } from '../files/adopted-file.ts';
 import type { FileRequest, OpenedFile } from '../host-messages.ts';
@@ -55,12 +55,13 @@ export class OpenFile {
     return this.#ownWriter?.isBusy === true;
   }
 
-  connect(options: { readonly readonly: boolean; readonly timeoutMs: number }): Engine {
+  connect(options: { readonly readonly: boolean; readonly timeoutMs: number } & Dialect): Engine {
     const { node, opened } = this.#options;
     const { name } = opened;
     try {
       const engine: ReplicatedEngine = new ReplicatedEngine({
         pragmas: new ConnectionPragmas(new ConnectionSettings((message) => process.emitWarning(message)), options),
+        dialect: { doubleQuotedStrings: options.doubleQuotedStrings },
         attach: () => this.#attach(),
         beforeWrite: () => this.#adopted?.beforeWrite(),
         beforeCommit: () => processGate().awaitEarlierWrites({ except: this.#options.request.file }),

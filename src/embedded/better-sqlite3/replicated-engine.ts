@@ -3,6 +3,7 @@ import { assertInvariant, isQuorateError, QuorateError } from '../../errors/inte
 import { nodeFileSystem } from '../../runtime/interface.ts';
 import {
   createScratchFolder,
+  type Dialect,
   isClientScopedPragma,
   lacksInternalTables,
   leavesTransactionOpen,
@@ -49,8 +50,8 @@ interface OpenTransaction {
 const busySnapshot = 517;
 
 /** How a connection reads and writes one content of its database. */
-export interface EngineAttachment extends Omit<LocalFileOptions, 'functions'> {
-  readonly writing: Omit<ConnectionWriterOptions, 'functionsOf' | 'timeoutMs'>;
+export interface EngineAttachment extends Omit<LocalFileOptions, 'functions' | 'dialect'> {
+  readonly writing: Omit<ConnectionWriterOptions, 'functionsOf' | 'timeoutMs' | 'dialect'>;
   readonly detach: () => void;
 }
 
@@ -62,6 +63,7 @@ interface Attached {
 
 export interface ReplicatedEngineOptions {
   readonly pragmas: ConnectionPragmas;
+  readonly dialect: Dialect;
   readonly filePragmas: FilePragmas;
   /** Called at the start, and again after the database was replaced. */
   readonly attach: () => EngineAttachment;
@@ -106,9 +108,11 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
 
   #attach(): Attached {
     const { writing, detach, ...reading } = this.#options.attach();
-    const file = new LocalFile({ ...reading, functions: this.#functions });
+    const { dialect } = this.#options;
+    const file = new LocalFile({ ...reading, dialect, functions: this.#functions });
     const writer = new ConnectionWriter({
       ...writing,
+      dialect,
       timeoutMs: () => this.pragmas.timeoutMs,
       functionsOf: (sql) => file.connection.functionsCalledBy(sql),
     });

@@ -69,6 +69,7 @@ export class FileConnection {
       const engine = openFile(file, {
         readonly: options.readOnly === true || mode === 'ro',
         fileMustExist: mode === 'rw',
+        doubleQuotedStrings: options.enableDoubleQuotedStringLiterals === true,
         timeoutMs: options.timeout === undefined ? undefined : Math.max(0, options.timeout),
       });
       if (options.enableForeignKeyConstraints === false) {

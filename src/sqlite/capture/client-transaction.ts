@@ -6,7 +6,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
-import type { ConnectionCounters, SqlValue } from '../driver/types.ts';
+import type { ConnectionCounters, Dialect, SqlValue } from '../driver/types.ts';
 import { ByteWriter } from '../encoding/byte-writer.ts';
 import { operationKinds, pragmaCodes, sequenceFlags } from '../encoding/operation-format.ts';
 import { initialCounters } from '../statements/connection-counters.ts';
@@ -38,6 +38,7 @@ export class ClientTransaction {
    * them.
    */
   keepsCounters = false;
+  dialect: Dialect = {};
   /** AUTOINCREMENT tables that may have new rows. */
   readonly touchedSequences = new Set<string>();
   /** All of sqlite_sequence must be logged: a statement wrote to it, or the schema changed. */

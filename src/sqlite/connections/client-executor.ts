@@ -13,7 +13,14 @@ import type { SavepointStack } from '../capture/savepoint-stack.ts';
 import { reorderedByTrigger } from '../capture/update-order.ts';
 import { WriterCounters } from '../capture/writer-counters.ts';
 import { mapSqliteError, rethrowIfTransactionEnded } from '../driver/sqlite-errors.ts';
-import type { IntegerType, SqlValue, Statement, StatementDescription, StatementResult } from '../driver/types.ts';
+import type {
+  Dialect,
+  IntegerType,
+  SqlValue,
+  Statement,
+  StatementDescription,
+  StatementResult,
+} from '../driver/types.ts';
 import type { BoundParameters } from '../driver/value-binding.ts';
 import { operationKinds } from '../encoding/operation-format.ts';
 import type { PrimaryOptions } from '../files/primary-options.ts';
@@ -105,8 +112,8 @@ export class ClientExecutor {
   }
 
   /** Describes the result of a statement without running it. */
-  describe(sql: string): StatementDescription {
-    const { columns, columnTypes } = this.#preparer.prepareForDescribe(sql);
+  describe(sql: string, dialect?: Dialect): StatementDescription {
+    const { columns, columnTypes } = this.#preparer.prepareForDescribe(sql, dialect);
     return { columns, columnTypes };
   }
 
@@ -184,7 +191,7 @@ export class ClientExecutor {
   }
 
   #prepareAndRun(client: ClientTransaction, request: Statement, integerType: IntegerType): StatementResult {
-    const statement = this.#preparer.prepare(request.sql);
+    const statement = this.#preparer.prepare(request.sql, client.dialect);
     const bound = statement.bind(request);
     const { effects, finalState } = statement;
     // `keyBlocks` allocates automatic keys, and exists only in multi-primary and partial replication.

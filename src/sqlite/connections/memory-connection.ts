@@ -4,12 +4,13 @@ import { nodeFileSystem } from '../../runtime/interface.ts';
 import { PreparedStatement } from '../driver/prepared-statement.ts';
 import type { ProgramFunction } from '../driver/program-functions.ts';
 import { createScratchFolder } from '../driver/temporary-files.ts';
+import type { Dialect } from '../driver/types.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { withLimitAsSubquery } from '../sql/limited-write.ts';
 import { registerVectorFunctions } from '../vectors/vector-functions.ts';
 import { withVectorSyntax } from '../vectors/vector-syntax.ts';
 
-export interface MemoryOptions {
+export interface MemoryOptions extends Dialect {
   /** The bytes of a SQLite file to start with. By default, the database is empty. */
   readonly content?: Uint8Array | undefined;
   /** A file to read instead, which is never changed. */
@@ -31,11 +32,13 @@ export class MemoryConnection implements Disposable {
     this.#db = db;
   }
 
-  static open({ content, file, readonly = false, timeoutMs: timeout = 0 }: MemoryOptions = {}): MemoryConnection {
+  static open(options: MemoryOptions = {}): MemoryConnection {
+    const { content, file, readonly = false, timeoutMs: timeout = 0, doubleQuotedStrings = true } = options;
+    const settings = { timeout, enableDoubleQuotedStringLiterals: doubleQuotedStrings };
     if (file !== undefined) {
-      return new MemoryConnection(openDatabaseFile(file, { readOnly: true, timeout }));
+      return new MemoryConnection(openDatabaseFile(file, { readOnly: true, ...settings }));
     }
-    const db = new DatabaseSync(':memory:', { defensive: true, allowBareNamedParameters: false, timeout });
+    const db = new DatabaseSync(':memory:', { defensive: true, allowBareNamedParameters: false, ...settings });
     registerVectorFunctions(db);
     if (content !== undefined && content.length > 0) {
       requireSerialization(db);

@@ -269,6 +269,7 @@ export class PrimaryConnection extends WritingConnection {
     this.#clientTransaction = client;
     this.#sizeLimit?.enable();
     if (pragmas !== undefined) {
+      client.dialect = pragmas;
       withErrorsOf(this.#db, () =>
         pragmaStatements(pragmas).map((statement) => this.#run(client, statement, 'number')),
       );
@@ -330,7 +331,7 @@ export class PrimaryConnection extends WritingConnection {
 
   /** Describes the result of a statement without running it. @throws QuorateError as `run` does */
   describe(sql: string): StatementDescription {
-    return withErrorsOf(this.#db, () => this.#executor.describe(sql));
+    return withErrorsOf(this.#db, () => this.#executor.describe(sql, this.#clientTransaction?.dialect));
   }
 
   /**

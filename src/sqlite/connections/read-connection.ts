@@ -22,6 +22,7 @@ import {
 import type {
   AppliedPosition,
   ConnectionCounters,
+  Dialect,
   SqlParameters,
   SqlValue,
   Statement,
@@ -65,7 +66,7 @@ export interface QueryOptions extends ResultLimits {
   readonly bigint?: boolean | undefined;
 }
 
-export interface ReadOptions {
+export interface ReadOptions extends Dialect {
   /** Maximum number of cached prepared statements. Default 500. */
   readonly maxCachedStatements?: number | undefined;
   /** Time limit for waiting for a lock, in milliseconds. Default 5000. */
@@ -505,8 +506,15 @@ function loadsExtension({ wantsTimeLimits }: ReadOptions): boolean {
   return wantsTimeLimits === true && hasProgressHandler();
 }
 
-function sqliteOptionsOf({ busyTimeoutMs: timeout = defaultBusyTimeoutMs, maxValueBytes }: ReadOptions) {
-  return { readOnly: true, defensive: true, timeout, ...valueSizeLimitOption(maxValueBytes) };
+function sqliteOptionsOf(options: ReadOptions) {
+  const { busyTimeoutMs: timeout = defaultBusyTimeoutMs, maxValueBytes, doubleQuotedStrings = true } = options;
+  return {
+    readOnly: true,
+    defensive: true,
+    timeout,
+    enableDoubleQuotedStringLiterals: doubleQuotedStrings,
+    ...valueSizeLimitOption(maxValueBytes),
+  };
 }
 
 /** The functions must not refer to their connection, or the garbage collector could never free it. */

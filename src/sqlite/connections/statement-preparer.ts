@@ -12,7 +12,7 @@ import { canPredictReplacedRows } from '../capture/conflict-triggers.ts';
 import { withCountedRows } from '../capture/large-virtual-writes.ts';
 import { type CounterUse, counterUseOf, withClientTotalChanges } from '../capture/writer-counters.ts';
 import { collectRows, type ResultLimits, StatementCache } from '../driver/sqlite-statement.ts';
-import type { IntegerType, SqlValue, Statement, StatementKind, StatementResult } from '../driver/types.ts';
+import type { Dialect, IntegerType, SqlValue, Statement, StatementKind, StatementResult } from '../driver/types.ts';
 import { type BoundParameters, bindParameters, listParameters, type ParameterList } from '../driver/value-binding.ts';
 import { vacuumRefusal } from '../files/compaction.ts';
 import { defaultMaxCachedStatements, type PrimaryOptions } from '../files/primary-options.ts';
@@ -25,6 +25,7 @@ import {
   withInternalTablesHiddenInCreateAs,
 } from '../sql/rewritten-statement.ts';
 import { resultStabilityOf } from '../statements/built-in-functions.ts';
+import { errorWithKnownNames, requireKnownNames } from '../statements/quoted-names.ts';
 import { type LimitedRunner, StatementMemoryLimit } from '../statements/resource-limits.ts';
 import {
   refuseInternalNames,
@@ -64,8 +65,8 @@ export class StatementPreparer {
    * Prepares a statement that is about to run, and installs the capture triggers of the tables that it may write to.
    * @throws QuorateError INVALID_ARGUMENT, UNSUPPORTED_STATEMENT, or an error of SQLite
    */
-  prepare(text: string): ClientStatement {
-    return (this.#usesSession ? this.#cache.get(text) : undefined) ?? this.#prepare(text, 'run');
+  prepare(text: string, dialect?: Dialect): ClientStatement {
+    return this.#inDialect(text, 'run', dialect);
   }
 
   /** Cached statements count their rows of virtual tables. Without a session that is not needed, and each call would hold memory. */
@@ -74,8 +75,24 @@ export class StatementPreparer {
   }
 
   /** Like `prepare`, for a statement that is only described. A pragma then does not change the connection. */
-  prepareForDescribe(text: string): ClientStatement {
-    return this.#cache.get(text) ?? this.#prepare(text, 'describe');
+  prepareForDescribe(text: string, dialect?: Dialect): ClientStatement {
+    return this.#inDialect(text, 'describe', dialect);
+  }
+
+  /** Clients of all dialects share the cached statements, so each is checked when the first strict one uses it. */
+  #inDialect(text: string, purpose: Purpose, dialect: Dialect | undefined): ClientStatement {
+    const isStrict = dialect?.doubleQuotedStrings === false;
+    let statement = purpose === 'describe' || this.#usesSession ? this.#cache.get(text) : undefined;
+    try {
+      statement ??= this.#prepare(text, purpose);
+    } catch (error) {
+      throw isStrict ? errorWithKnownNames(this.#db, text, error) : error;
+    }
+    if (isStrict && !statement.hasKnownNames) {
+      requireKnownNames(this.#db, this.#catalogue.current, statement);
+      statement.hasKnownNames = true;
+    }
+    return statement;
   }
 
   /** Call this when the schema has changed, which invalidates the cached statements. */
@@ -244,6 +261,8 @@ export class ClientStatement {
   readonly finalState: FinalState | undefined;
   readonly strategy: CaptureStrategy;
   readonly counterUse: CounterUse;
+  /** Whether it has passed `requireKnownNames`. */
+  hasKnownNames = false;
   readonly #runLimited: LimitedRunner | undefined;
   #integerType: IntegerType = 'bigint';
 

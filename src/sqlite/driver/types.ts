@@ -23,8 +23,14 @@ export interface ConnectionCounters {
   readonly lastInsertRowid: bigint;
 }
 
+/** What drivers choose when they build or open SQLite, and no pragma can change. */
+export interface Dialect {
+  /** False: a name in double quotes that matches no column is an error instead of a string. Default true. */
+  readonly doubleQuotedStrings?: boolean | undefined;
+}
+
 /** Pragmas of a client that affect its transactions. */
-export interface TransactionPragmas {
+export interface TransactionPragmas extends Dialect {
   /** False: foreign keys are not enforced, and their actions do not run. Default true. */
   readonly foreignKeys?: boolean | undefined;
   /** `PRAGMA legacy_alter_table`. Default false. */

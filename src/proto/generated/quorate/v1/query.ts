@@ -134,7 +134,11 @@ export interface ExecuteRequest {
     | ProxiedRead
     | undefined;
   /** A random text with which Activity.Stop can stop this write. Unlike cancelling the call, that tells whether it has committed. */
-  stopToken?: string | undefined;
+  stopToken?:
+    | string
+    | undefined;
+  /** A name in double quotes that matches no column is an error instead of a string. Earlier versions ignore this. */
+  doubleQuotedStringsOff?: boolean | undefined;
 }
 
 /** A read that a node of the cluster passes on because it has no copy of the database. Other callers must not send it. */
@@ -223,7 +227,11 @@ export interface TransactionBegin {
     | ProxiedRead
     | undefined;
   /** As in ExecuteRequest, for each statement of the transaction. */
-  stopToken?: string | undefined;
+  stopToken?:
+    | string
+    | undefined;
+  /** As in ExecuteRequest. */
+  doubleQuotedStringsOff?: boolean | undefined;
 }
 
 export interface TransactionResponse {
@@ -912,6 +920,7 @@ function createBaseExecuteRequest(): ExecuteRequest {
     integersAsReals: undefined,
     read: undefined,
     stopToken: undefined,
+    doubleQuotedStringsOff: undefined,
   };
 }
 
@@ -967,6 +976,9 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
     }
     if (message.stopToken !== undefined) {
       writer.uint32(122).string(message.stopToken);
+    }
+    if (message.doubleQuotedStringsOff !== undefined) {
+      writer.uint32(160).bool(message.doubleQuotedStringsOff);
     }
     return writer;
   },
@@ -1104,6 +1116,14 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
             message.stopToken = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.doubleQuotedStringsOff = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1178,6 +1198,11 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
         ? globalThis.String(object.stopToken)
         : isSet(object.stop_token)
         ? globalThis.String(object.stop_token)
+        : undefined,
+      doubleQuotedStringsOff: isSet(object.doubleQuotedStringsOff)
+        ? globalThis.Boolean(object.doubleQuotedStringsOff)
+        : isSet(object.double_quoted_strings_off)
+        ? globalThis.Boolean(object.double_quoted_strings_off)
         : undefined,
     };
   },
@@ -1721,6 +1746,7 @@ function createBaseTransactionBegin(): TransactionBegin {
     staysOpen: undefined,
     snapshot: undefined,
     stopToken: undefined,
+    doubleQuotedStringsOff: undefined,
   };
 }
 
@@ -1752,6 +1778,9 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
     }
     if (message.stopToken !== undefined) {
       writer.uint32(74).string(message.stopToken);
+    }
+    if (message.doubleQuotedStringsOff !== undefined) {
+      writer.uint32(160).bool(message.doubleQuotedStringsOff);
     }
     return writer;
   },
@@ -1841,6 +1870,14 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
             message.stopToken = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.doubleQuotedStringsOff = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1887,6 +1924,11 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
         ? globalThis.String(object.stopToken)
         : isSet(object.stop_token)
         ? globalThis.String(object.stop_token)
+        : undefined,
+      doubleQuotedStringsOff: isSet(object.doubleQuotedStringsOff)
+        ? globalThis.Boolean(object.doubleQuotedStringsOff)
+        : isSet(object.double_quoted_strings_off)
+        ? globalThis.Boolean(object.double_quoted_strings_off)
         : undefined,
     };
   },
