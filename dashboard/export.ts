@@ -6,17 +6,16 @@ import { type Filter, nextRows, type Table } from './tables.ts';
 
 interface Format {
   readonly label: string;
-  readonly written: TableFormat;
   readonly extension: string;
   readonly type: string;
 }
 
-/** The kinds of files. Most people open a downloaded CSV file in a spreadsheet, so the plain name is that of the safe kind. */
+/** The kinds of files. */
 export const formats = {
-  csv: { label: 'CSV', written: 'spreadsheet', extension: 'csv', type: 'text/csv' },
-  exact: { label: 'exact CSV', written: 'csv', extension: 'csv', type: 'text/csv' },
-  json: { label: 'JSON', written: 'json', extension: 'json', type: 'application/json' },
-} as const satisfies Readonly<Record<string, Format>>;
+  csv: { label: 'CSV', extension: 'csv', type: 'text/csv' },
+  'exact-csv': { label: 'exact CSV', extension: 'csv', type: 'text/csv' },
+  json: { label: 'JSON', extension: 'json', type: 'application/json' },
+} as const satisfies Readonly<Record<TableFormat, Format>>;
 
 export type FileFormat = keyof typeof formats;
 
@@ -32,7 +31,7 @@ export async function saveTable(
 ): Promise<void> {
   await using transaction = await SqlTransaction.begin(database, 'DEFERRED');
   const columns = table.columns.map(({ name, affinity }) => ({ name, isUntyped: affinity === 'BLOB' }));
-  const writer = new TableWriter(formats[format].written, columns);
+  const writer = new TableWriter(format, columns);
   const parts = [writer.head()];
   let count = 0;
   let limit = batchRows;
@@ -65,7 +64,7 @@ export function saveResult(name: string, { cols, rows }: Pick<SqlResult, 'cols' 
     name: column.name ?? '',
     isUntyped: affinityOf(column.decltype ?? '', true) === 'BLOB',
   }));
-  const writer = new TableWriter(formats[format].written, columns);
+  const writer = new TableWriter(format, columns);
   saveParts(name, format, [writer.head(), writer.rows(rows.map((row) => row.map(cellValueOf))), writer.tail()]);
 }
 

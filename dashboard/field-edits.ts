@@ -1,5 +1,5 @@
 /** What the row editor stores for the text in a field. */
-import { bytesOfHex, type ColumnType, convertField, valueText } from '../src/formats/interface.ts';
+import { bytesOfHex, type ColumnType, convertField, flawText, valueText } from '../src/formats/interface.ts';
 import { cellValueOf, hexOf, plainText, type SqlValue, sqlValueOf } from './sql.ts';
 
 /** What a field shows; null while its box "NULL" is ticked. */
@@ -41,7 +41,11 @@ export function valueOfDraft(draft: Draft, column: ColumnType, before: SqlValue 
     return { problem: `${conversion.problem}. Write numbers like 1234.5.` };
   }
   const value = sqlValueOf(conversion.value);
-  const isAltered = conversion.altered !== undefined || conversion.value === null;
+  const { flaw } = conversion;
+  if (flaw !== undefined && flaw !== 'changed') {
+    return { problem: `${flawText(flaw, draft, column, conversion.value)}. Write dates like 2026-11-23.` };
+  }
+  const isAltered = conversion.isRespelled === true || conversion.value === null;
   return isAltered ? { value, remark: `This is stored as ${valueText(conversion.value) || 'NULL'}.` } : { value };
 }
 

@@ -62,6 +62,14 @@ export function ReadingOptions({ options, isOpen, onChange }: OptionsProps) {
         />
         Keep text unchanged: an empty field is an empty string, not NULL
       </label>
+      <label class="check">
+        <input
+          type="checkbox"
+          checked={options.isLenient === true}
+          onChange={(event) => onChange({ isLenient: event.currentTarget.checked })}
+        />
+        Lenient: store numbers that change and dates that SQLite cannot read
+      </label>
     </details>
   );
 }

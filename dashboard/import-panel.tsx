@@ -22,7 +22,7 @@ const conflictChoices: readonly { readonly value: string; readonly rule: Conflic
   { value: 'REPLACE', rule: 'update', text: 'update the old row' },
 ];
 
-const defaultOptions: ImportOptions = { values: 'typed', onConflict: 'fail' };
+const defaultOptions: ImportOptions = { onConflict: 'fail' };
 
 /** Imports the rows of a CSV or JSON file, after a preview. */
 export function ImportPanel({ database, table, onClose, onChanged }: ImportProps) {

@@ -124,6 +124,12 @@ function FileField({ onChoose }: { readonly onChoose: (file: File) => void }) {
           <Command text={`sqlite3 FILE "VACUUM INTO 'copy.db'"`} />
         </Notice>
       )}
+      {isInWalMode && (
+        <label class="check">
+          <input type="checkbox" required />
+          No file ending in -wal is next to it
+        </label>
+      )}
     </>
   );
 }

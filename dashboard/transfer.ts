@@ -13,6 +13,7 @@ import {
   RowStore,
   type RunStatements,
   readBatches,
+  surveyColumns,
 } from '../src/formats/interface.ts';
 import { ServerError } from './server.ts';
 import { cellValueOf, runScript, type ScriptOutcome, type SqlStatement, SqlTransaction, sqlValueOf } from './sql.ts';
@@ -31,6 +32,7 @@ const remedies: Remedies = {
   encoding: 'the option "Encoding"',
   separator: 'the option "Separator"',
   decimalComma: 'the option "Decimal comma"',
+  lenient: 'the option "Lenient"',
   onConflict: 'the option "If a row exists already"',
   // The page always leaves such columns out, and its preview lists them.
   extraColumns: '',
@@ -97,7 +99,13 @@ async function jobOf({ database, table: name, file, options }: FileImport): Prom
     throw new ServerError('CHANGED', `the table ${name} does not exist any more`);
   }
   const open = () => bytesOf(file);
-  return { fileName: file.name, open, table, options: { ...options, ignoresExtraColumns: true }, remedies };
+  return await surveyColumns({
+    fileName: file.name,
+    open,
+    table,
+    options: { ...options, ignoresExtraColumns: true },
+    remedies,
+  });
 }
 
 async function* bytesOf(file: File): AsyncGenerator<Uint8Array> {

@@ -79,7 +79,7 @@ CREATE TRIGGER seen AFTER INSERT ON t BEGIN
 END;
 INSERT INTO t
   VALUES ('one;', NULL);
-.mode csv
+.mode exact-csv
 SELECT a, b, (SELECT count(*) FROM log) AS n
 FROM t`;
     assert.equal(await shell([name], input), 'a,b,n\none;,,1\n');
@@ -95,7 +95,7 @@ BEGIN
 END;
 INSERT INTO event VALUES (1, 2, "three");
 UPDATE event SET end = 5;
-.mode csv
+.mode exact-csv
 SELECT * FROM event WHERE begin = "one";
 EXPLAIN QUERY PLAN SELECT * FROM event WHERE end = ?;`;
     assert.match(await shell([name], input), /start,end,begin\n1,1,one\n(.*\n)*.*SCAN event/);
@@ -105,7 +105,8 @@ EXPLAIN QUERY PLAN SELECT * FROM event WHERE end = ?;`;
     const name = await database('modes');
     const sql = `SELECT 9007199254740993 AS a, 'x,"y' AS b, NULL AS c, x'00ff' AS a`;
     const show = (mode: string) => shell([name, '--mode', mode, '-c', sql]);
-    assert.equal(await show('csv'), `a,b,c,a\n9007199254740993,"x,""y",,x'00ff'\n`);
+    assert.equal(await show('csv'), `\ufeff"a","b","c","a"\r\n9007199254740993,"x,""y",,x'00ff'\r\n`);
+    assert.equal(await show('exact-csv'), `a,b,c,a\n9007199254740993,"x,""y",,x'00ff'\n`);
     assert.equal(await show('json'), `[{"a":9007199254740993,"b":"x,\\"y","c":null,"a:1":{"base64":"AP8="}}]\n`);
     assert.equal(await show('line'), `a = 9007199254740993\nb = x,"y\nc = NULL\na = x'00ff'\n`);
     assert.equal(await show('list'), `a|b|c|a\n9007199254740993|x,"y||x'00ff'\n`);
@@ -203,7 +204,7 @@ EXPLAIN QUERY PLAN SELECT * FROM event WHERE end = ?;`;
     const off = 'PRAGMA foreign_keys = OFF;';
     for (const [index, script] of [`${off}${rebuild}`, `${off}BEGIN;${rebuild}COMMIT;`].entries()) {
       const name = await database(`rebuilt${index}`, ...parents);
-      const value = await shell([name, '--mode=csv'], `${script}PRAGMA foreign_keys;`);
+      const value = await shell([name, '--mode=exact-csv'], `${script}PRAGMA foreign_keys;`);
       assert.match(value, /foreign_keys\r?\n0\r?\n/);
       assert.deepEqual(await server.query(name, 'SELECT p FROM child'), [[1n]]);
     }
@@ -284,7 +285,7 @@ EXPLAIN QUERY PLAN SELECT * FROM event WHERE end = ?;`;
     );
     assert.deepEqual(await server.query(name, 'SELECT * FROM made'), [
       ['1', 'two\nlines, "quoted"'],
-      ['2', ''],
+      ['2', null],
     ]);
     writeFileSync(file, Array.from({ length: 12_000 }, (_, i) => `${i},row ${i}`).join('\n'));
     assert.equal(await imported(name, `'${file}' numbers`), '12000 rows imported into numbers\n');

@@ -16,13 +16,14 @@ export interface ImportOptions {
   /** The number of rows to leave out at the beginning, with blank ones. If it is given, the rest is not searched for a header. */
   readonly skip?: number | undefined;
   /**
-   * How CSV values without quotes are read. `text`: as texts, like `sqlite3` does. `typed`: an empty one is NULL, and a number is a
-   * number also in a column without a type. Without it, a file is `typed` if its beginning tells NULL and empty texts
-   * apart, or if rows are kept or updated.
+   * How CSV values without quotes are read. `text`: as texts, like `sqlite3` does. `typed`, the default: an empty one is NULL, and a
+   * number is a number also in a column without a type.
    */
   readonly values?: (typeof valueModes)[number] | undefined;
   /** Whether numbers are written like 1.234,5. */
   readonly hasDecimalComma?: boolean | undefined;
+  /** Whether numbers that change and dates that SQLite cannot read are stored instead of refused. */
+  readonly isLenient?: boolean | undefined;
   /** Whether columns that the table lacks are left out instead of refused. */
   readonly ignoresExtraColumns?: boolean | undefined;
   readonly onConflict?: ConflictRule | undefined;
@@ -34,6 +35,7 @@ export interface Remedies {
   readonly encoding: string;
   readonly separator: string;
   readonly decimalComma: string;
+  readonly lenient: string;
   readonly extraColumns: string;
   /** Without it, a row whose key exists is refused with the message of SQLite alone. */
   readonly onConflict?: string;

@@ -38,8 +38,6 @@ export class ImportReport {
   /** The number of rows that can be sent to the database. */
   rows = 0;
   readonly firstRows: ImportRow[] = [];
-  /** Whether a field without quotes became an empty text in a column that allows NULL. */
-  hasEmptyTexts = false;
   /** The column of the table for each name in the file; undefined if the name is left out. */
   readonly columns = new Map<string, TargetColumn | undefined>();
   readonly #alterations = new Map<string, Alterations>();

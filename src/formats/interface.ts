@@ -9,7 +9,8 @@ export {
   type ReadableValue,
   valueText,
 } from './cell-values.ts';
-export { type Conversion, convertField } from './field-conversion.ts';
+export { surveyColumns } from './column-survey.ts';
+export { type Conversion, convertField, flawText } from './field-conversion.ts';
 export {
   type ConflictRule,
   conflictRules,
@@ -25,6 +26,6 @@ export { RowCounts, RowStore } from './row-store.ts';
 export { shellWord } from './shell-word.ts';
 export { type Affinity, affinityOf, foldCase, quoteIdentifier, quoteString, rowidNames } from './sqlite-rules.ts';
 export type { ImportJob } from './table-file.ts';
-export { type TableFormat, TableWriter } from './table-writer.ts';
+export { formatNames, type TableFormat, TableWriter } from './table-writer.ts';
 export { type ColumnType, describeTarget, type RunStatements, type SqlResult } from './target-table.ts';
 export { decodeText, textOf } from './text-decoder.ts';

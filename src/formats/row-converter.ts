@@ -1,9 +1,11 @@
 import { QuorateError } from '../errors/interface.ts';
 import { type CellValue, valueText } from './cell-values.ts';
 import { ColumnMapping, type Targets } from './column-mapping.ts';
-import { convertField } from './field-conversion.ts';
+import type { ColumnSpellings } from './column-spellings.ts';
+import { convertField, type Flaw, flawText, type ValueRules } from './field-conversion.ts';
 import { type Field, type FileRecord, invalidAt, shown } from './file-record.ts';
 import { unescapeFormulas } from './formula-escapes.ts';
+import type { Remedies } from './import-options.ts';
 import type { ImportReport, ImportRow } from './import-report.ts';
 import { KeyCheck } from './row-keys.ts';
 import type { ImportJob } from './table-file.ts';
@@ -25,6 +27,7 @@ export class RowConverter {
   readonly #keys: KeyCheck;
   /** The shape of all records without keys. */
   #positional: RowShape | undefined;
+  #rules: ValueRules | undefined;
   /** Most JSON objects have the keys of the one before them. */
   #lastKeyed: { readonly keys: readonly string[]; readonly shape: RowShape } | undefined;
 
@@ -45,8 +48,25 @@ export class RowConverter {
    * @throws QuorateError INVALID_ARGUMENT if the file as a whole does not fit the table
    */
   convert(record: FileRecord): ImportRow | QuorateError | undefined {
+    const shape = this.#shapeOfRecord(record);
+    if (shape === undefined) {
+      return undefined;
+    }
+    return (record.keys === undefined ? this.#checkRecord(record, shape) : undefined) ?? this.#rowOf(record, shape);
+  }
+
+  /** Adds the values of a record to `spellings`, instead of converting them. @throws QuorateError as `convert` does */
+  survey(record: FileRecord, spellings: ColumnSpellings): void {
+    const { columns = [], positions = [] } = this.#shapeOfRecord(record) ?? {};
+    for (const [i, column] of columns.entries()) {
+      spellings.add(column, record.fields[positions[i] ?? -1]?.text ?? '');
+    }
+  }
+
+  /** Undefined for the header. */
+  #shapeOfRecord(record: FileRecord): RowShape | undefined {
     if (record.keys !== undefined) {
-      return this.#rowOf(record, this.#shapeOfKeys(record, record.keys));
+      return this.#shapeOfKeys(record, record.keys);
     }
     if (this.#positional === undefined) {
       const fields = record.fields.map((field) => this.#unescaped(field));
@@ -55,7 +75,7 @@ export class RowConverter {
         return undefined;
       }
     }
-    return this.#checkRecord(record, this.#positional) ?? this.#rowOf(record, this.#positional);
+    return this.#positional;
   }
 
   #shapeOfKeys(record: FileRecord, keys: readonly string[]): RowShape {
@@ -123,8 +143,8 @@ export class RowConverter {
   #valueOf(place: FileRecord, written: Field, column: TargetColumn): CellValue | QuorateError {
     const { options, remedies } = this.#job;
     const field = this.#unescaped(written);
-    const rules = { isTyped: this.#report.layout?.isTyped === true, hasDecimalComma: options.hasDecimalComma === true };
-    const conversion = convertField(field, column, rules);
+    this.#rules ??= this.#valueRules();
+    const conversion = convertField(field, column, this.#rules);
     if ('problem' in conversion) {
       return invalidAt(
         place,
@@ -132,26 +152,36 @@ export class RowConverter {
         `Write numbers like 1234.5, or read those like 1.234,5 with ${remedies.decimalComma}. Remove lines that are no rows; ${remedies.skip(1)} leaves out the first one. Or import into a table whose columns are text, and convert the values with SQL.`,
       );
     }
-    const { value, altered = field.text === written.text ? undefined : 'apostrophe' } = conversion;
-    if (typeof value !== 'string' && this.#mayHaveThousands(field)) {
-      const stored = `${valueText(value)} (if the dot separates thousands, use ${remedies.decimalComma})`;
-      this.#report.addAltered({ place, column: column.name, kind: 'thousands', written: written.text, stored });
-    } else if (altered !== undefined) {
-      const stored = typeof value === 'string' ? shown(value) : valueText(value);
-      this.#report.addAltered({ place, column: column.name, kind: altered, written: written.text, stored });
+    const { value, flaw, isRespelled = field.text !== written.text } = conversion;
+    if (flaw !== undefined && options.isLenient !== true) {
+      return invalidAt(place, flawText(flaw, field.text, column, value), flawHint(flaw, remedies));
     }
-    this.#report.hasEmptyTexts ||= value === '' && field.syntax === 'bare' && !column.isRequired;
+    if (flaw !== undefined || isRespelled) {
+      const stored = typeof value === 'string' ? shown(value) : valueText(value) || 'NULL';
+      this.#report.addAltered({ place, column: column.name, kind: flaw ?? 'respelled', written: written.text, stored });
+    }
     return value;
   }
 
-  /** Spreadsheets write semicolons in the countries where a dot separates thousands. */
-  #mayHaveThousands({ text }: Field): boolean {
-    const isUnclear = this.#report.layout?.separator === ';' && this.#job.options.hasDecimalComma !== true;
-    return isUnclear && /^-?[1-9]\d{0,2}\.\d{3}$/.test(text);
+  #valueRules(): ValueRules {
+    const { options, spellings } = this.#job;
+    const { isTyped = false, tellsNullApart = false, mayGroupWithDots = false } = this.#report.layout ?? {};
+    return { isTyped, tellsNullApart, mayGroupWithDots, hasDecimalComma: options.hasDecimalComma === true, spellings };
   }
 
   #unescaped(field: Field): Field {
     const isEscaped = field.syntax === 'quoted' && this.#report.layout?.escapesFormulas === true;
     return isEscaped ? { text: unescapeFormulas(field.text), syntax: 'quoted' } : field;
+  }
+}
+
+function flawHint(flaw: Flaw, { lenient, decimalComma }: Remedies): string {
+  switch (flaw) {
+    case 'changed':
+      return `To keep it, import into a table whose column is TEXT. Or accept the change with ${lenient}.`;
+    case 'thousands':
+      return `If it separates thousands, use ${decimalComma}; otherwise ${lenient}.`;
+    default:
+      return `Write dates like 2026-11-23 or 2026-11-23 14:05:00; in a spreadsheet, give the column the format YYYY-MM-DD. Or store them as they are with ${lenient}.`;
   }
 }

@@ -1,5 +1,6 @@
 /** Reads the rows of a CSV or JSON file, as the spreadsheets and programs of all countries and systems write it. */
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
+import type { ColumnSpellings } from './column-spellings.ts';
 import { detectDialect, separatorLine, tellsNullApart } from './csv-dialect.ts';
 import { CsvReader } from './csv-reader.ts';
 import type { FileRecord } from './file-record.ts';
@@ -19,6 +20,8 @@ export interface ImportJob {
   readonly table: TargetTable;
   readonly options: ImportOptions;
   readonly remedies: Remedies;
+  /** From `surveyColumns`. Without it, each value must be clear by itself. */
+  readonly spellings?: ColumnSpellings;
 }
 
 /** How a file was read. */
@@ -29,6 +32,10 @@ export interface FileLayout {
   readonly separator?: string;
   /** See `values` of `ImportOptions`. */
   readonly isTyped: boolean;
+  /** Whether NULL has a spelling of its own, so that `""` is an empty text in any column. */
+  readonly tellsNullApart: boolean;
+  /** Whether `1.234` may mean 1234. Spreadsheets write semicolons in the countries where a dot separates thousands. */
+  readonly mayGroupWithDots?: boolean;
   /** Whether it looks like a CSV file that `TableWriter` has written for spreadsheets. */
   readonly escapesFormulas: boolean;
   /** The key of the JSON array that had the rows. */
@@ -81,20 +88,25 @@ function openReader(job: ImportJob, sample: string, { encoding, hasUtf8Mark }: E
   const { table, options, remedies } = job;
   const columns = table.columns.map(({ name }) => name);
   if (options.isCsv !== true && isJson(job.fileName, sample)) {
-    const layout = { format: 'json', encoding, isTyped: true, escapesFormulas: false } as const;
+    const layout = { format: 'json', encoding, isTyped: true, tellsNullApart: true, escapesFormulas: false } as const;
     return { reader: new JsonReader(table.name, columns), layout, offset: 0 };
   }
   const named = separatorLine.exec(sample);
   const dialect = detectDialect(sample, { separator: separatorOf(options) ?? named?.[1], columns, remedies });
-  const escapesFormulas =
-    hasUtf8Mark && /^(?:"[^"]*")+(?:,(?:"[^"]*")+)*\r\n/.test(sample) && options.values !== 'text';
-  // Keys are compared with those in the table, so they must have the same types.
-  const comparesKeys = (options.onConflict ?? 'fail') !== 'fail';
-  const isTyped =
-    options.values === undefined ? comparesKeys || tellsNullApart(sample, dialect) : options.values === 'typed';
+  // A program on the way may have dropped the byte order mark, or changed the line ends.
+  const headerEnd = /^(?:"[^"]*")+(?:,(?:"[^"]*")+)*(\r?\n)/.exec(sample)?.[1];
+  const escapesFormulas = (headerEnd === '\r\n' || (headerEnd === '\n' && hasUtf8Mark)) && options.values !== 'text';
   return {
     reader: new CsvReader(dialect, named === null ? 1 : 2),
-    layout: { format: 'csv', encoding, separator: dialect.separator, isTyped, escapesFormulas },
+    layout: {
+      format: 'csv',
+      encoding,
+      separator: dialect.separator,
+      isTyped: options.values !== 'text',
+      tellsNullApart: tellsNullApart(sample, dialect),
+      mayGroupWithDots: dialect.separator === ';',
+      escapesFormulas,
+    },
     offset: named?.[0].length ?? 0,
   };
 }

@@ -16,6 +16,7 @@ import {
   RowStore,
   type RunStatements,
   readBatches,
+  surveyColumns,
   TableWriter,
   valueText,
 } from './interface.ts';
@@ -26,6 +27,7 @@ const remedies = {
   encoding: '',
   separator: '',
   decimalComma: '',
+  lenient: 'lenient',
   extraColumns: '',
   onConflict: '',
 };
@@ -59,7 +61,13 @@ class Local {
         yield bytes.subarray(at, at + 10_000);
       }
     };
-    return { fileName: 'file', open, table: await describeTarget('t', this.run), options, remedies };
+    return await surveyColumns({
+      fileName: 'file',
+      open,
+      table: await describeTarget('t', this.run),
+      options,
+      remedies,
+    });
   }
 
   async import(text: string, options: ImportOptions = {}) {
@@ -126,11 +134,11 @@ test('JSON is read as JSON.parse reads it, however it is indented and cut', asyn
 test('a file is read with the separators and line ends of any spreadsheet', async () => {
   const rows = [
     ['name', 'price, net', 'note'],
-    ['Tea; green', '2,50', ''],
+    ['Tea; green', '2,50', null],
     ['Müller', '3,20', 'two\nlines'],
   ];
   const write = (separator: string, lineEnd: string) =>
-    rows.map((row) => row.map((v) => (/[,;\n]/.test(v) ? `"${v}"` : v)).join(separator) + lineEnd).join('');
+    rows.map((row) => row.map((v) => (/[,;\n]/.test(v ?? '') ? `"${v}"` : v)).join(separator) + lineEnd).join('');
   for (const separator of [',', ';', '\t', '|']) {
     for (const lineEnd of ['\n', '\r\n', '\r']) {
       const text = write(separator, lineEnd);
@@ -145,14 +153,14 @@ test('a file is read with the separators and line ends of any spreadsheet', asyn
     ['Tea', '2,50'],
     ['Milk', '1,20'],
   ]);
-  assert.deepEqual(await read('word\na\n\nb\n""\n\n'), [['word'], ['a'], [''], ['b'], ['']]);
+  assert.deepEqual(await read('word\na\n\nb\n""\n\n'), [['word'], ['a'], [null], ['b'], ['']]);
 });
 
 test('rows without values, separators at the end of each line, and spaces behind each separator are no content', async () => {
   const rows = [
     ['id', 'name'],
     ['1', 'a, b'],
-    ['2', ''],
+    ['2', null],
   ];
   assert.deepEqual(await read('id;name\n;\n1;a, b\n  \n2;\n;\n'), rows);
   assert.deepEqual(await read('id, name\n1, "a, b"\n2,\n'), rows);
@@ -227,7 +235,7 @@ test('a value is converted as SQLite would convert its text, and marked unless i
           assert.equal(valueText(conversion.value).replace(/\.0$/, ''), valueText(expected).replace(/\.0$/, ''));
         }
         const readsSame = [String(conversion.value), valueText(conversion.value)].includes(text);
-        assert.equal(conversion.altered === undefined, readsSame, `${text} in ${column.type}`);
+        assert.equal(conversion.isRespelled !== true, readsSame, `${text} in ${column.type}`);
       }
     }),
     { numRuns: 2_000 },
@@ -248,7 +256,7 @@ test('each format gives its rows back', async () => {
     fc.oneof(text, integer, fraction, fc.uint8Array()),
   ];
   const row = fc.tuple(fc.bigInt(0n, 9n), ...values.map((value) => fc.option<CellValue>(value)));
-  const formats = fc.constantFrom('csv' as const, 'spreadsheet' as const, 'json' as const);
+  const formats = fc.constantFrom('csv' as const, 'exact-csv' as const, 'json' as const);
   await fc.assert(
     fc.property(fc.array(row, { maxLength: 4 }), formats, async (rows, format) => {
       const source = new Local(schema);
@@ -261,7 +269,7 @@ test('each format gives its rows back', async () => {
         columns.map(({ name, affinity }) => ({ name, isUntyped: affinity === 'BLOB' })),
       );
       const copy = new Local(schema);
-      await copy.import(writer.head() + writer.rows(source.rows()) + writer.tail(), { values: 'typed' });
+      await copy.import(writer.head() + writer.rows(source.rows()) + writer.tail());
       assert.deepEqual(copy.rows(), source.rows());
     }),
     { numRuns: 1_000 },
@@ -269,11 +277,13 @@ test('each format gives its rows back', async () => {
 });
 
 test('no cell of a file for spreadsheets begins like a formula, with commas or semicolons as separators', () => {
-  const writer = new TableWriter('spreadsheet', [{ name: '=name' }, { name: 'n' }]);
-  const rows = ['=1+1', ' @a', '\t=x', "'-x", 'a;+b', 'a=b'].map((text) => [text, -1n]);
+  const writer = new TableWriter('csv', [{ name: '=name' }, { name: 'n' }]);
+  const rows = ['=1+1', ' @a', '\t=x', "'-x", 'a;+b', 'a=b', 'a\n=b', 'a;"=b'].map((text) => [text, -1n]);
   assert.deepEqual((writer.head() + writer.rows(rows)).split('\r\n'), [
     `\ufeff"'=name","n"`,
-    ...[`"'=1+1"`, `"' @a"`, `"'\t=x"`, `"''-x"`, `"a;'+b"`, '"a=b"'].map((field) => `${field},-1`),
+    ...[`"'=1+1"`, `"' @a"`, `"'\t=x"`, `"''-x"`, `"a;'+b"`, '"a=b"', `"a\n'=b"`, `"a;'""=b"`].map(
+      (field) => `${field},-1`,
+    ),
     '',
   ]);
 });
@@ -392,9 +402,81 @@ test('names and values that only resemble each other stay apart', async () => {
   assert.deepEqual((await read('name,type\ntype,name\n'))[1], ['type', 'name']);
 });
 
-test('truth values become 1 and 0, and a dot that may separate thousands gets a warning', async () => {
+test('truth values become 1 and 0, and a dot that may separate thousands needs a proof or a choice', async () => {
   const local = new Local('CREATE TABLE t (paid BOOLEAN, amount REAL)');
-  const { report } = await local.import('paid;amount\nTRUE;1.234\nfalse;2.5\n', { values: 'typed' });
-  assert.deepEqual(local.rows('SELECT paid FROM t').flat(), [1n, 0n]);
-  assert.match(report.alterationTexts()[1] ?? '', /^line 2, column amount: "1.234" is stored as 1.234 \(if the dot/);
+  const unclear = 'paid;amount\nTRUE;1.234\n';
+  await assert.rejects(local.import(unclear), { message: /^line 2: "1.234" in column amount has a dot that may/ });
+  await local.import(`${unclear}false;2.5\n`);
+  await local.import(unclear, { hasDecimalComma: true });
+  assert.deepEqual(local.rows().flat(), [1n, 1.234, 0n, 2.5, 1n, 1234]);
+});
+
+/** The values that a column of this type stores for the lines of a file. */
+async function stored(type: string, texts: readonly string[], options: ImportOptions = {}): Promise<CellValue[]> {
+  const local = new Local(`CREATE TABLE t (v ${type})`);
+  await local.import(['v', ...texts.map((text) => `"${text}"`)].join('\n'), options);
+  return local.rows().flat();
+}
+
+test('a number that would lose digits, zeros or its spelling as a code is refused', async () => {
+  const changed = [
+    '9400111899223197428490',
+    '07867',
+    '-007',
+    '+491701234567',
+    '0.12345678901234567890',
+    '1e999',
+    '1e-999',
+  ];
+  const cases = [
+    ...['INTEGER', 'REAL', 'DECIMAL(30,20)', 'STRING'].flatMap((type) => changed.map((text) => [type, text] as const)),
+    ['REAL', '9007199254740993'],
+    ['INTEGER', '9007199254740993.0'],
+    ['STRING', '1.10'],
+    ['UUID', '12E3'],
+  ] as const;
+  for (const [type, text] of cases) {
+    const refusal = { message: /^line 3: .* in column v would be stored as/, hint: /TEXT.*lenient/ };
+    await assert.rejects(stored(type, ['1', text]), refusal, `${text} in ${type}`);
+  }
+  await assert.rejects(read('[{"v": 9400111899223197428490}]'), { message: /^line 1: .* would be stored as/ });
+  await assert.rejects(new Local('CREATE TABLE t (a INT, b INT)').import('a,b\n,""\n'), /would be stored as NULL/);
+  assert.deepEqual(await stored('INTEGER', ['07867'], { isLenient: true }), [7867n]);
+  assert.deepEqual(
+    await stored('REAL', ['2.50', '+5', '1E3', '-0', '0.10000000000000001', '1.000000000000000056e-01', '']),
+    [2.5, 5, 1000, 0, 0.1, 0.1, null],
+  );
+});
+
+test('dates are stored so that SQLite reads them, and those that it reads stay as they are', async () => {
+  const kept = ['2024-02-29', '2026-11-23T14:05Z', '2026-11-23 14:05:00.000 +00:00', '14:05'];
+  const converted = {
+    '2026-11-23': ['23/11/2026', '11/23/2026', '23.11.2026', '2026/11/23', '23-Nov-2026', 'November 23rd, 2026'],
+    '2026-01-01': ['1/1/2026', '2026-1-1', '2026年1月1日', ' 2026-01-01 '],
+    '2026-11-23 00:05:00': ['11/23/2026 12:05 AM', '23.11.2026, 0:05'],
+    '2026-11-23 14:05:00+01:00': ['2026-11-23 14:05:00+01', 'Mon, 23 Nov 2026 14:05:00 +0100'],
+    '2026-11-23T14:05:00.5Z': ['2026-11-23T14:05:00,5 UTC'],
+  };
+  const sqlite = new Local();
+  for (const [iso, texts] of [...Object.entries(converted), ...kept.map((text) => [text, [text]] as const)]) {
+    assert.deepEqual(new Set(await stored('DATETIME', texts)), new Set([iso]));
+    assert.notEqual(sqlite.rows('SELECT julianday(?)', iso)[0]?.[0], null, iso);
+  }
+  const numbers = await stored('TIMESTAMP', ['0', '1795442700', '1795442700000', '2461367.5', '']);
+  assert.deepEqual(numbers, [0n, 1795442700n, 1795442700000n, 2461367.5, null]);
+});
+
+test('the whole column decides the order of day and month, and an unclear date is refused', async () => {
+  const many = Array<string>(20_000).fill('01/02/2026');
+  assert.equal((await stored('DATE', [...many, '23/11/2026']))[0], '2026-02-01');
+  assert.equal((await stored('DATE', ['01/02/2026', '11/23/2026']))[0], '2026-01-02');
+  for (const others of [[], ['23/11/2026', '11/23/2026'], ['23.11.2026'], ['31/02/2026']]) {
+    await assert.rejects(stored('DATE', ['01/02/2026', ...others]), { message: /^line 2: .* the day or the month/ });
+  }
+  const numbers = ['46349', '46349.5', '2026', '20261123', '20261123140500'];
+  const texts = ['23/11/26', '2026-02-30', '0000-00-00', '2026-11', '2026-11-23 25:00', '2026-11-23 14:05 CST', 'soon'];
+  for (const text of [...numbers, ...texts]) {
+    await assert.rejects(stored('DATE', [text]), { message: /^line 2: .* in column v /, hint: /YYYY-MM-DD/ }, text);
+  }
+  assert.deepEqual(await stored('DATE', ['46349', 'soon'], { isLenient: true }), [46349n, 'soon']);
 });

@@ -2,15 +2,18 @@ import { base64Of, type CellValue, literalValue, valueText } from './cell-values
 import { escapeFormulas } from './formula-escapes.ts';
 
 /**
- * `csv` has every text exactly (RFC 4180). `spreadsheet` is CSV that spreadsheets open as UTF-8 and without formulas. `json` is an array
- * of objects. An import reads all three.
+ * `csv` is what spreadsheets open as UTF-8 and without formulas. Most CSV files are opened in one, so it has the plain name. `exact-csv`
+ * has every text exactly (RFC 4180). `json` is an array of objects. An import reads all three.
  */
-export type TableFormat = 'csv' | 'spreadsheet' | 'json';
+export type TableFormat = 'csv' | 'exact-csv' | 'json';
+
+/** The names by which the command line chooses a format. */
+export const formatNames = ['csv', 'exact-csv', 'json', 'spreadsheet'] as const;
 
 /** A column of a result. */
 export interface WrittenColumn {
   readonly name: string;
-  /** Whether the column is known to have no affinity. Only quotes then tell the text `7` from the number. */
+  /** Whether the column has no affinity, which is assumed if it is unknown. Only quotes then tell the text `7` from the number. */
   readonly isUntyped?: boolean;
 }
 
@@ -20,8 +23,8 @@ export class TableWriter {
   readonly #columns: readonly WrittenColumn[];
   #hasRows = false;
 
-  constructor(format: TableFormat, columns: readonly WrittenColumn[]) {
-    this.#format = format;
+  constructor(format: (typeof formatNames)[number], columns: readonly WrittenColumn[]) {
+    this.#format = format === 'spreadsheet' ? 'csv' : format;
     this.#columns = format === 'json' ? withDistinctNames(columns) : columns;
   }
 
@@ -30,10 +33,10 @@ export class TableWriter {
     switch (this.#format) {
       case 'json':
         return '[';
-      case 'csv':
+      case 'exact-csv':
         return `${names.map(csvText).join(',')}\n`;
-      case 'spreadsheet':
-        // An import recognises this format by the byte order mark together with the quotes around all names.
+      case 'csv':
+        // An import recognises this format by the quotes around all names, together with the byte order mark or the line end.
         return `\ufeff${names.map(escapeFormulas).map(quoted).join(',')}\r\n`;
     }
   }
@@ -51,12 +54,14 @@ export class TableWriter {
       if (typeof value !== 'string') {
         return valueText(value);
       }
-      if (this.#format === 'spreadsheet') {
+      if (this.#format === 'csv') {
         return quoted(escapeFormulas(value));
       }
-      return this.#columns[i]?.isUntyped === true && literalValue(value) !== undefined ? quoted(value) : csvText(value);
+      return this.#columns[i]?.isUntyped !== false && literalValue(value) !== undefined
+        ? quoted(value)
+        : csvText(value);
     });
-    return fields.join(',') + (this.#format === 'csv' ? '\n' : '\r\n');
+    return fields.join(',') + (this.#format === 'exact-csv' ? '\n' : '\r\n');
   }
 
   /** The row is not built as an object, because that would drop columns with the same name. */

@@ -196,7 +196,7 @@ describe('the data in the dashboard', { skip }, () => {
     await watching.getByRole('button', { name: 'Watch' }).click();
     const { page, faults } = await browser.logIn(t, server);
     const few = encodeURIComponent(JSON.stringify([{ column: 'id', operator: '<', value: '4' }]));
-    for (const format of ['csv', 'exact', 'json']) {
+    for (const format of ['csv', 'exact-csv', 'json']) {
       await page.goto(`${server.httpUrl}/#/data/defaultdb/product/${few}`);
       const saved = page.waitForEvent('download');
       await page.getByLabel('File').selectOption(format);

@@ -152,6 +152,7 @@ describe('the first minutes in the dashboard', { skip }, () => {
       await page.getByRole('link', { name: 'New database' }).click();
       await page.getByLabel(content).check();
     };
+    const confirmWal = () => page.getByLabel('No file ending in -wal').check();
     const nameField = page.getByLabel('Name', { exact: true });
     const fileField = page.getByLabel('File', { exact: true });
 
@@ -159,6 +160,8 @@ describe('the first minutes in the dashboard', { skip }, () => {
     await fileField.setInputFiles(file);
     await page.getByText('This database is in WAL mode').waitFor();
     await assertAccessible(page);
+    assert.equal(await page.locator('form.form:invalid').count(), 1);
+    await confirmWal();
     await create();
     await page.getByRole('heading', { name: 'my-notes' }).waitFor();
 
@@ -176,6 +179,7 @@ describe('the first minutes in the dashboard', { skip }, () => {
     await create();
     await page.getByText('notes.csv is not a SQLite database').waitFor();
     await fileField.setInputFiles(cut);
+    await confirmWal();
     await create();
     await page.getByText(/malformed|damaged/).waitFor();
     await assert.rejects(server.database('notes'), { code: 'DATABASE_NOT_FOUND' });
@@ -186,6 +190,7 @@ describe('the first minutes in the dashboard', { skip }, () => {
       ['My Notes', 'Invalid database name'],
     ] as const) {
       await nameField.fill(name);
+      await confirmWal();
       await create();
       await page.getByText(reason).waitFor();
     }

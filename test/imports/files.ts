@@ -25,6 +25,7 @@ export interface SavedFile {
     readonly encoding?: string;
     readonly skip?: number;
     readonly decimalComma?: true;
+    readonly lenient?: true;
     readonly onConflict?: 'keep' | 'update';
   };
   /** All rows of the table afterwards; undefined if the file is refused. */
@@ -72,6 +73,7 @@ const refused: Readonly<Record<string, readonly [string | Uint8Array, RegExp]>> 
   'thousands.csv': ['id,name,price\n1,Tea,1,234.50\n', /line 2: number of values: 4, of columns: 3/i],
   'quoted-thousands.csv': ['id,name,price\n1,Tea,"1,234.50"\n', /line 2: "1,234.50" is not a number/i],
   'decimal-comma.csv': [german, /line 2: "2,5" is not a number.*decimal.comma/is],
+  'changed.csv': ['id,name,code\n1,a,07867\n', /line 2: "07867" in column code would be stored as 7867.*lenient/is],
   'short-row.csv': [`${clean}3,Ada\n`, /line 4: number of values: 2, of columns: 4/i],
   'open-quote.csv': ['id,name,city\n1,"Ada,London\n2,Bob,Paris\n', /line 2: a double quote is not closed/i],
   'open-quote-before-another.csv': [
@@ -105,6 +107,7 @@ export const savedFiles: readonly SavedFile[] = [
   {
     name: 'altered.csv',
     content: 'id,name,code\n1,a,07867\n2,b,08.30\n',
+    options: { lenient: true },
     rows: [[1n, 'a', 'unknown', null, 7867n], [2n, 'b', 'unknown', null, 8.3], oldRow],
     says: /line 2, column code: "07867" is stored as 7867; likewise 1 more \(line 3\)/,
   },

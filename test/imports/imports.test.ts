@@ -54,18 +54,19 @@ describe('imports', () => {
   }
 
   test('the shell gives each file its rows, or names why not', () =>
-    importAll(async (file, { encoding, skip: lines, decimalComma, onConflict }) => {
+    importAll(async (file, { encoding, skip: lines, decimalComma, lenient, onConflict }) => {
       const flags = [
         encoding && `--encoding ${encoding}`,
         lines && `--skip ${lines}`,
         decimalComma && '--decimal-comma',
+        lenient && '--lenient',
         onConflict && `--on-conflict ${onConflict}`,
       ];
       return (await shell(`.import ${file} people ${flags.filter(Boolean).join(' ')}`)).stderr;
     }));
 
-  async function choose(page: Page, file: string): Promise<void> {
-    await page.goto(`${server.httpUrl}/#/data/defaultdb/people`);
+  async function choose(page: Page, file: string, table = 'people'): Promise<void> {
+    await page.goto(`${server.httpUrl}/#/data/defaultdb/${table}`);
     await page.getByRole('combobox', { name: 'File' }).selectOption('import');
     await page.getByLabel('CSV or JSON file').setInputFiles(file);
     await untilRead(page);
@@ -76,7 +77,7 @@ describe('imports', () => {
   }
 
   async function setOptions(page: Page, options: NonNullable<SavedFile['options']>): Promise<void> {
-    const { encoding, skip: lines, decimalComma, onConflict } = options;
+    const { encoding, skip: lines, decimalComma, lenient, onConflict } = options;
     if (Object.keys(options).length === 0) {
       return;
     }
@@ -84,6 +85,7 @@ describe('imports', () => {
     await page.getByRole('combobox', { name: 'Encoding' }).fill(encoding ?? '');
     await page.getByLabel('Lines to skip').fill(String(lines ?? ''));
     await page.getByLabel('Decimal comma').setChecked(decimalComma === true);
+    await page.getByLabel('Lenient').setChecked(lenient === true);
     await page.getByLabel('If a row exists').selectOption({ index: [undefined, 'keep', 'update'].indexOf(onConflict) });
     await page.getByLabel('If a row exists').focus();
     await untilRead(page);
@@ -132,7 +134,7 @@ describe('imports', () => {
     assert.deepEqual(await server.query('defaultdb', 'SELECT quote(b), quote(c) FROM blobs'), [["X'00FF'", "X'01'"]]);
   });
 
-  const mixed = 'ID;name;price;age\n9;New;1;50\n1;Ada;02;36\n2;Bob;-1;40\n3;Cy;x;1\n';
+  const mixed = 'ID;name;price;age\n9;New;1;50\n1;Ada;2;36\n2;Bob;-1;40\n3;Cy;x;1\n';
 
   test('the dashboard shows what an import would do, and changes nothing meanwhile', { skip }, async (t) => {
     const { page } = await browser.logIn(t, server);
@@ -182,14 +184,28 @@ describe('imports', () => {
     assert.match((await shell(`.import ${file} people --on-conflict update`)).stderr, /^5100 rows imported/);
   });
 
+  test('the last date of a column tells the shell and the dashboard how to read the first', { skip }, async (t) => {
+    await server.execute('defaultdb', 'CREATE TABLE days (day DATE)');
+    const file = await save('days.csv', 'day\n01/02/2026\n23/11/2026\n');
+    await shell(`.import ${file} days`);
+    const { page } = await browser.logIn(t, server);
+    await choose(page, file, 'days');
+    await page.getByRole('button', { name: 'Insert 2 rows' }).click();
+    await page.getByText('2 rows inserted.').waitFor();
+    assert.deepEqual(await server.query('defaultdb', 'SELECT date(day), count(*) FROM days GROUP BY day'), [
+      ['2026-02-01', 2n],
+      ['2026-11-23', 2n],
+    ]);
+  });
+
   test('what the shell writes, it imports again', async () => {
     await save('unused', '');
     await server.execute('defaultdb', `INSERT INTO people VALUES (1, '=1+1', NULL, 9e999, 'a;b'), (2, '', '', 0.1, 7)`);
     const rows = await people();
-    for (const mode of ['csv', 'spreadsheet', 'json']) {
+    for (const mode of ['csv', 'exact-csv', 'spreadsheet', 'json']) {
       const file = path.join(fixture.root, mode);
       const { stdout } = await shell(`.mode ${mode}`, 'SELECT * FROM people');
-      assert.equal(stdout.includes("'=1+1"), mode === 'spreadsheet');
+      assert.equal(stdout.includes("'=1+1"), mode === 'csv' || mode === 'spreadsheet');
       writeFileSync(file, stdout);
       await shell('DELETE FROM people', `.import ${file} people`);
       assert.deepEqual(await people(), rows, mode);

@@ -111,8 +111,12 @@ test('the commands for many databases', async (t) => {
   await t.test('query prints the rows of each database with its name', async () => {
     const sql = 'SELECT count(*) AS n FROM users WHERE id >= ?';
     assert.equal(
-      (await query(sql, '--param=1', '--format=csv', '--exclude=*-b,*-c')).stdout,
+      (await query(sql, '--param=1', '--format=exact-csv', '--exclude=*-b,*-c')).stdout,
       'database,n\ntenant-a,1\ntenant-d,1\ntenant-e,2\n',
+    );
+    assert.equal(
+      (await query(`SELECT '=1+1' AS "@a"`, '--format=csv', '--exclude=*-b,*-c,*-d,*-e')).stdout,
+      `\ufeff"database","'@a"\r\n"tenant-a","'=1+1"\r\n`,
     );
     assert.match((await query(sql, '--param=2')).stdout, /^database +n\n.*\ntenant-a +0\n(.*\n){3}tenant-e +1\n$/);
     assert.deepEqual(
@@ -129,7 +133,7 @@ test('the commands for many databases', async (t) => {
 
   await t.test('a partial answer says so in every format', async () => {
     const sql = 'SELECT name FROM users INDEXED BY by_hand';
-    for (const format of ['table', 'csv']) {
+    for (const format of ['table', 'exact-csv']) {
       const { stdout, stderr, exitCode } = await query(sql, '--format', format);
       assert.match(stdout, /tenant-b.* ?ada\n# INCOMPLETE: 4 of 5 databases failed\n$/);
       assert.match(stderr, /no such index.*\n {2}tenant-a, tenant-c, tenant-d, tenant-e\n/);
@@ -145,11 +149,11 @@ test('the commands for many databases', async (t) => {
     const sql = 'WITH one AS (SELECT 2) INSERT INTO users SELECT *, :name FROM one';
     const unconfirmed = await quorate(['query', '--databases=tenant-*', sql, '--param=:name=bob', ...connection]);
     assert.match(unconfirmed.stderr, /pass --yes/);
-    const { stdout, stderr } = await query(sql, '--param=:name=bob', '--yes', '--format=csv');
+    const { stdout, stderr } = await query(sql, '--param=:name=bob', '--yes', '--format=exact-csv');
     assert.match(stdout, /^database,changes\ntenant-a,1\n/);
     const [, key = ''] = /--key (\S+)/.exec(stderr) ?? assert.fail(stderr);
     await server.execute('tenant-e', 'DELETE FROM users WHERE id = 2');
-    const repeated = await query(sql, '--param=:name=bob', '--yes', '--format=csv', '--key', key);
+    const repeated = await query(sql, '--param=:name=bob', '--yes', '--format=exact-csv', '--key', key);
     assert.deepEqual([repeated.stdout, repeated.exitCode], ['database,changes\ntenant-e,1\n', 0]);
     assert.match(repeated.stderr, /skipped 4 databases/);
     const corrected = await query("UPDATE users SET name = 'bobby' WHERE id = 2", '--yes', '--json', '--key', key);

@@ -3,7 +3,7 @@ import { createHash, randomUUID } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import type { SelectedDatabase } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { TableWriter } from '../../formats/interface.ts';
+import { formatNames, TableWriter } from '../../formats/interface.ts';
 import type { ExecuteOptions, NodeClient, QueryResult } from '../../grpc-client/interface.ts';
 import {
   type DatabaseFailures,
@@ -22,7 +22,7 @@ import { stopSignal } from '../terminal/stop-signal.ts';
 import { countFailed, countText, databasesText, failuresText, requireNoFailures } from './report-text.ts';
 import { serverDatabases } from './server-databases.ts';
 
-export const rowFormats = ['table', 'csv', 'spreadsheet', 'json'] as const;
+export const rowFormats = ['table', ...formatNames] as const;
 
 export interface ManyQueries extends Pick<ExecuteOptions, 'acks' | 'key' | 'timeoutMs'> {
   readonly client: NodeClient;

@@ -1,8 +1,6 @@
 /** The command `.import`: its options, and what it says. */
 import { createReadStream, statSync } from 'node:fs';
-import { mkdtempDisposable, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
+import { writeFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
 import {
@@ -16,8 +14,10 @@ import {
   type Remedies,
   type RowCounts,
   type RunStatements,
+  surveyColumns,
   valueModes,
 } from '../../formats/interface.ts';
+import { createScratchFolder } from '../../sqlite/interface.ts';
 import { valuesTable } from '../terminal/sql-values.ts';
 import { fileError } from './file-error.ts';
 import { atomically, importFile, runnerOf, type ShellImport } from './import-transactions.ts';
@@ -26,7 +26,7 @@ import type { ShellSession } from './shell-session.ts';
 /** The arguments of `.import`, for its help. */
 export const importUsage = '[--csv] [--skip N] FILE TABLE [OPTION…]';
 
-const furtherOptions = `--dry-run, --on-conflict ${conflictRules.join('|')}, --encoding NAME, --separator CHARACTER, --decimal-comma, --values ${valueModes.join('|')}, --ignore-extra`;
+const furtherOptions = `--dry-run, --on-conflict ${conflictRules.join('|')}, --encoding NAME, --separator CHARACTER, --decimal-comma, --lenient, --values ${valueModes.join('|')}, --ignore-extra`;
 
 /** Rows that `--dry-run` tries against the constraints. It keeps them in memory, and other writes wait meanwhile. */
 const maxTrialRows = 100_000;
@@ -36,6 +36,7 @@ const remedies: Remedies = {
   encoding: '.import --encoding NAME',
   separator: '.import --separator',
   decimalComma: '.import --decimal-comma',
+  lenient: '.import --lenient',
   extraColumns: '.import --ignore-extra',
 };
 
@@ -49,10 +50,10 @@ interface ImportArguments {
 /** Imports a CSV or JSON file into a table, or into a new one. @throws QuorateError INVALID_ARGUMENT; what `importFile` throws */
 export async function runImport(session: ShellSession, args: readonly string[], signal: AbortSignal): Promise<void> {
   const { file, table: name, options, isDryRun } = parseImport(args);
-  await using copy = isRegularFile(file) ? undefined : await mkdtempDisposable(path.join(tmpdir(), 'quorate-import-'));
-  const source = copy === undefined ? file : await copyPipe(file, copy.path, signal);
+  using scratch = isRegularFile(file) ? undefined : createScratchFolder();
+  const source = scratch === undefined ? file : await copyPipe(file, scratch.file('rows'), signal);
   const table = await describeTarget(name, runnerOf({ session, signal }));
-  const job = { fileName: file, open: () => bytesOf(source, signal), table, options, remedies };
+  const job = await surveyColumns({ fileName: file, open: () => bytesOf(source, signal), table, options, remedies });
   const task = { session, job, signal };
   if (isDryRun) {
     return await showPreview(task);
@@ -72,8 +73,7 @@ function isRegularFile(file: string): boolean {
 }
 
 /** A file is read more than once, and a transaction must not wait for the program that writes into a pipe. Returns the path of the copy. */
-async function copyPipe(pipe: string, folder: string, signal: AbortSignal): Promise<string> {
-  const copy = path.join(folder, 'rows');
+async function copyPipe(pipe: string, copy: string, signal: AbortSignal): Promise<string> {
   await writeFile(copy, bytesOf(pipe, signal));
   return copy;
 }
@@ -93,6 +93,7 @@ const optionTypes = {
   separator: { type: 'string' },
   values: { type: 'string' },
   'decimal-comma': { type: 'boolean' },
+  lenient: { type: 'boolean' },
   'ignore-extra': { type: 'boolean' },
   'on-conflict': { type: 'string' },
   'dry-run': { type: 'boolean' },
@@ -111,6 +112,7 @@ function parseImport(args: readonly string[]): ImportArguments {
     separator: flags.separator,
     values: choiceOf(flags.values, valueModes),
     hasDecimalComma: flags['decimal-comma'],
+    isLenient: flags.lenient,
     ignoresExtraColumns: flags['ignore-extra'],
     onConflict: choiceOf(flags['on-conflict'], conflictRules),
   };
@@ -155,14 +157,11 @@ function importText({ table, options }: ImportJob, { firstLine, layout }: Import
 }
 
 /** Tells where the table has something else than the user may expect. */
-function warn({ session, job: { table, options } }: ShellImport, report: ImportReport): void {
-  const { firstLine, hasEmptyTexts } = report;
+function warn({ session, job: { options } }: ShellImport, report: ImportReport): void {
+  const { firstLine } = report;
   const doubts = options.skip === undefined && firstLine?.isUnclear === true ? [doubtText(firstLine)] : [];
   for (const text of [...doubts, ...report.alterationTexts()]) {
     session.streams.err(`warning: ${text}\n`);
-  }
-  if (hasEmptyTexts && options.values === undefined && table.columns.length > 0) {
-    session.notify('note: empty fields are empty texts; with --values typed they are NULL\n');
   }
 }
 

@@ -1,9 +1,9 @@
-import { type TableFormat, TableWriter } from '../../formats/interface.ts';
+import { formatNames, TableWriter } from '../../formats/interface.ts';
 import type { SqlValue } from '../../sqlite/interface.ts';
 import { sqlCell } from '../terminal/sql-values.ts';
 import { type Cell, displayWidth, renderTable, truncateToWidth } from '../terminal/text-table.ts';
 
-export const resultModes = ['table', 'csv', 'json', 'line', 'list', 'spreadsheet'] as const;
+export const resultModes = ['table', 'line', 'list', ...formatNames] as const;
 
 /** Output as a table, one line per value, values separated by `|`, or in a `TableFormat`. */
 export type ResultMode = (typeof resultModes)[number];
@@ -24,14 +24,12 @@ export function resultText(result: ShownResult, mode: ResultMode, terminalWidth:
   switch (mode) {
     case 'table':
       return tableText(result, terminalWidth);
-    case 'csv':
-    case 'spreadsheet':
-    case 'json':
-      return fileText(result, mode);
     case 'line':
       return lineText(result);
     case 'list':
       return [result.columns, ...result.rows].map((row) => `${row.map(listField).join('|')}\n`).join('');
+    default:
+      return fileText(result, mode);
   }
 }
 
@@ -83,7 +81,7 @@ function lineText({ columns, rows }: ShownResult): string {
   return lines.map((block) => block.join('')).join('\n');
 }
 
-function fileText({ columns, rows }: ShownResult, format: TableFormat): string {
+function fileText({ columns, rows }: ShownResult, format: (typeof formatNames)[number]): string {
   const writer = new TableWriter(
     format,
     columns.map((name) => ({ name })),
