@@ -35,7 +35,7 @@ file. A config file (\`--config FILE\`) is a JSON object whose names are the fla
 
 | type | how to write it |
 |---|---|
-| duration | with a unit: \`500ms\`, \`30s\`, \`10m\`, \`1h30m\`, \`7d\`, \`2w\`. There is no unit for months: \`6M\` means minutes and causes a warning, and \`--backup-retention\` refuses it |
+| duration | with a unit: \`500ms\`, \`30s\`, \`10m\`, \`1h30m\`, \`7d\`, \`2w\`. \`6M\` is refused: write \`6m\` for minutes, or \`180d\` for months |
 | bytes | a number, or with a unit: \`512KiB\`, \`16MiB\`, \`1GiB\`; \`16MB\` is 16,000,000 bytes |
 | boolean | \`--x\`, \`--x=true\`, \`--x=false\` or \`--no-x\` |
 | fraction | a number from 0 to 1 |

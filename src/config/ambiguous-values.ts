@@ -1,5 +1,5 @@
-import { QuorateError } from '../errors/interface.ts';
 import type { NamedOption } from './option.ts';
+import { daysPerMonth } from './units.ts';
 
 /** A spelling that has a meaning here, and another one in other programs or countries. */
 interface Ambiguity {
@@ -9,28 +9,20 @@ interface Ambiguity {
   readonly remedy: string;
 }
 
-/** After hours or before seconds, as in `1H30M`, the letter can only mean minutes. */
-const onlyMinutes = /^(?:every\s+)?(\d+(?:\.\d+)?)\s*(m)(?:\s+ago)?$/i;
+const onlyMinutes = /^(\d+(?:\.\d+)?)\s*m$/;
 const bitUnit = /^(\d+(?:\.\d+)?)\s*([KMG]i?)b$/;
 /** Nobody means a thousandth of the smallest unit. */
 const groupedDigits = /^([1-9]\d{0,2})\.(\d{3})\s*(b|ms|milliseconds?)?$/i;
 
-const daysPerMonth = 30;
-
 /**
  * The warning for a valid value that is easily meant otherwise; undefined for all others.
  * @param origin where it came from, such as `--port`
- * @throws QuorateError INVALID_ARGUMENT for a retention with `M`, because the wrong meaning deletes data
  */
 export function ambiguityWarning(option: NamedOption, raw: unknown, origin: string): string | undefined {
   const text = String(raw).trim();
   const ambiguity = ambiguityOf(option, text);
   if (ambiguity === undefined) {
     return undefined;
-  }
-  if (isRetention(option) && text.endsWith('M')) {
-    const message = `invalid value for ${origin}: ${JSON.stringify(raw)} can mean minutes or months`;
-    throw new QuorateError('INVALID_ARGUMENT', message, { hint: ambiguity.remedy, details: { option: option.flag } });
   }
   return `${origin}: ${JSON.stringify(raw)} means ${ambiguity.meaning}. ${ambiguity.remedy}`;
 }
@@ -42,7 +34,7 @@ function ambiguityOf(option: NamedOption, text: string): Ambiguity | undefined {
   }
   // Schedules and points in time can contain a duration.
   if (type === 'duration' || placeholder === 'SCHEDULE' || placeholder === 'TIME') {
-    return minutesOrMonths(text, isRetention(option)) ?? fractionOrThousands(text);
+    return (isRetention(option) ? minutesOrMonths(text) : undefined) ?? fractionOrThousands(text);
   }
   return undefined;
 }
@@ -51,10 +43,10 @@ function isRetention({ declaration }: NamedOption): boolean {
   return declaration.type === 'duration' && declaration.isRetention === true;
 }
 
-/** @param isUsuallyLong whether months are more likely than minutes, so that a small `m` is ambiguous, too */
-function minutesOrMonths(text: string, isUsuallyLong: boolean): Ambiguity | undefined {
-  const [, amount, unit] = onlyMinutes.exec(text) ?? [];
-  if (amount === undefined || Number(amount) === 0 || (unit === 'm' && !isUsuallyLong)) {
+/** For a retention, months are more likely than minutes, even with a small `m`. */
+function minutesOrMonths(text: string): Ambiguity | undefined {
+  const [, amount] = onlyMinutes.exec(text) ?? [];
+  if (amount === undefined) {
     return undefined;
   }
   const days = Math.round(Number(amount) * daysPerMonth);

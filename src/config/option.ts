@@ -34,7 +34,7 @@ interface NumberDeclaration extends CommonDeclaration {
   /** Inclusive range. Default: 0 to 2^53 - 1, for durations 0 to 24 days. */
   readonly min?: number;
   readonly max?: number;
-  /** For a duration after which data is deleted for good: `6M` is refused, and `6m` causes a warning. */
+  /** For a duration after which data is deleted for good: `6m` causes a warning. */
   readonly isRetention?: true;
 }
 
@@ -191,7 +191,7 @@ const maxTimerMs = 24 * 24 * 60 * 60 * 1000;
  * @throws QuorateError INVALID_ARGUMENT
  */
 export function parseOptionValue(option: NamedOption, raw: unknown, origin: string): OptionValue {
-  const value = parseByType(option.declaration, raw);
+  const value = parseByType(option.declaration, raw, origin);
   if (value === undefined) {
     throw invalid(option, raw, origin, expectation(option.declaration));
   }
@@ -201,7 +201,7 @@ export function parseOptionValue(option: NamedOption, raw: unknown, origin: stri
   return value;
 }
 
-function parseByType(declaration: OptionDeclaration, raw: unknown): OptionValue | undefined {
+function parseByType(declaration: OptionDeclaration, raw: unknown, origin: string): OptionValue | undefined {
   switch (declaration.type) {
     case 'boolean':
       return parseBoolean(raw);
@@ -212,7 +212,7 @@ function parseByType(declaration: OptionDeclaration, raw: unknown): OptionValue 
     case 'bytes':
       return parseBytes(String(raw));
     case 'duration':
-      return parseDurationMs(String(raw));
+      return parseDurationMs(String(raw), origin);
     case 'choice':
       return declaration.choices.find((choice) => choice === raw);
     case 'address':

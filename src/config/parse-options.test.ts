@@ -53,26 +53,23 @@ test('an option that nobody gives has its default, or is undefined without one',
 });
 
 function parseServer(flag: string, value: string) {
-  const declarations = { ...serverOptions, until: option.string({ placeholder: 'TIME' }, 'Time.') };
-  return parseOptions(declarations, { flags: new Map([[flag, value]]), files: nodeFileSystem });
+  return parseOptions(serverOptions, { flags: new Map([[flag, value]]), files: nodeFileSystem });
 }
 
-test('a backup retention of 6M is refused, because it would keep minutes instead of months', () => {
-  for (const value of ['6M', ' 6 M ', '6.0M']) {
-    const { message, hint } = errorOf(() => parseServer('backup-retention', value));
-    assert.match(message, /--backup-retention.*minutes or months/);
-    assert.match(hint ?? '', /min for minutes, or 180d for months/);
+test('6M is refused in every duration, because it can mean minutes or months', () => {
+  for (const flag of ['backup-retention', 'token-ttl', 'query-timeout']) {
+    for (const value of ['6M', ' 6 M ', '1h6M', '6M30s']) {
+      const { message, hint } = errorOf(() => parseServer(flag, value));
+      assert.match(message, new RegExp(`--${flag}.*minutes or months`));
+      assert.equal(hint, 'Write 6m for minutes, or 180d for months.');
+    }
   }
 });
 
 test('an ambiguous spelling keeps its meaning and causes a warning; a clear one causes none', () => {
-  assert.equal(parseServer('token-ttl', '6M').values.tokenTtlMs, 360_000);
   assert.equal(parseServer('audit-file-bytes', '16Mb').values.auditFileBytes, 16_000_000);
   for (const [flag, value, warning] of [
-    ['token-ttl', '6M', /^--token-ttl: "6M" means minutes, not months\. Write 6min .* 180d/],
     ['backup-retention', '6m', /minutes, not months/],
-    ['backup-test-schedule', 'every 1M', /minutes, not months/],
-    ['until', '2M ago', /minutes, not months/],
     ['audit-file-bytes', '16Mb', /bytes, not bits\. Write 16MB/],
     ['min-free-bytes', '500.000', /means 500, .* Write 500 or 500000\./],
     ['query-timeout', '30.000ms', /Write 30ms or 30000ms\./],
@@ -82,7 +79,7 @@ test('an ambiguous spelling keeps its meaning and causes a warning; a clear one 
   for (const [flag, value] of [
     ['token-ttl', '6m'],
     ['backup-retention', '6min'],
-    ['backup-retention', '1H30M'],
+    ['backup-retention', '1H30MIN'],
     ['backup-retention', '30D'],
     ['backup-test-schedule', 'every 15m'],
     ['audit-file-bytes', '16mb'],

@@ -1,3 +1,5 @@
+import { QuorateError } from '../errors/interface.ts';
+
 /** Sizes in bytes. */
 export const kibibyte = 1024;
 export const mebibyte = 1024 * kibibyte;
@@ -7,6 +9,9 @@ export const second = 1000;
 export const minute = 60 * second;
 export const hour = 60 * minute;
 export const day = 24 * hour;
+
+/** For hints. There is no unit for months. */
+export const daysPerMonth = 30;
 
 /** Larger units first. Values are shown in powers of 1024 only. */
 const byteUnits: readonly (readonly [string, number])[] = [
@@ -37,8 +42,12 @@ const durationWords: readonly (readonly [RegExp, number])[] = [
   [/^(?:ms|milliseconds?)$/, 1],
 ];
 
-/** Parses `30s`, `1h30m`, `5 minutes` or `500ms` to milliseconds; undefined if it is invalid. Only 0 needs no unit. */
-export function parseDurationMs(text: string): number | undefined {
+/**
+ * Parses `30s`, `1h30m`, `5 minutes` or `500ms` to milliseconds; undefined if it is invalid. Only 0 needs no unit.
+ * @param origin what the duration is for, such as `--token-ttl`
+ * @throws QuorateError INVALID_ARGUMENT for the unit `M`, which other programs use for months
+ */
+export function parseDurationMs(text: string, origin = 'a duration'): number | undefined {
   const trimmed = text.trim().toLowerCase();
   if (/^0+(?:\.0+)?$/.test(trimmed)) {
     return 0;
@@ -54,6 +63,13 @@ export function parseDurationMs(text: string): number | undefined {
     }
     totalMs += Number(amount) * factor;
     largest = unit + 1;
+  }
+  const [, unclear] = /([\d.]+)\s*M(?![A-Za-z])/.exec(text) ?? [];
+  if (unclear !== undefined) {
+    const message = `invalid value for ${origin}: ${JSON.stringify(text)} can mean minutes or months`;
+    throw new QuorateError('INVALID_ARGUMENT', message, {
+      hint: `Write ${unclear}m for minutes, or ${Math.round(Number(unclear) * daysPerMonth)}d for months.`,
+    });
   }
   return Math.round(totalMs);
 }

@@ -36,6 +36,7 @@ test('a schedule that is invalid, never due or too frequent is refused', () => {
   for (const text of [...dates, ...others]) {
     assert.throws(() => parseSchedule(text), { code: 'INVALID_ARGUMENT' }, text);
   }
+  assert.throws(() => parseSchedule('every 6M'), { hint: /6m for minutes, or 180d/ });
 });
 
 test('a nightly refresh runs once in the nights in which clocks change', (t) => {

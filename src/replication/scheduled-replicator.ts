@@ -334,7 +334,7 @@ export function parseSchedule(text: string): RefreshSchedule {
 }
 
 function everyInterval(text: string, interval: string): (afterMs: number) => number {
-  const intervalMs = parseDurationMs(interval) ?? 0;
+  const intervalMs = parseDurationMs(interval, 'a schedule') ?? 0;
   if (intervalMs < minIntervalMs) {
     throw invalidSchedule(text);
   }

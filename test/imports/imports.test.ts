@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { Locator, Page } from 'playwright-core';
+import { RemoteTransaction } from '../../src/grpc-client/interface.ts';
 import { runHere } from '../command-in-process.ts';
 import { assertAccessible, skip, TestBrowser } from '../dashboard/browser.ts';
 import { loginToken } from '../hrana-server.ts';
@@ -182,6 +183,22 @@ describe('imports', () => {
     const rows = Array.from({ length: 5_100 }, (_, i) => ({ id: 10 + i, name: 'a', [i % 2 ? 'city' : 'code']: 'b' }));
     const file = await save('sparse.json', JSON.stringify(rows));
     assert.match((await shell(`.import ${file} people --on-conflict update`)).stderr, /^5100 rows imported/);
+  });
+
+  test('a transaction outlasts its total timeout while it is sent rows, and no longer', async () => {
+    const timeoutMs = 2_000;
+    const strict = await fixture.start('strict', `--transaction-total-timeout=${timeoutMs}ms`);
+    await strict.execute('defaultdb', 'CREATE TABLE sizes (size)');
+    using transaction = await RemoteTransaction.begin({ client: await strict.client() }, 'defaultdb');
+    const value = 'x'.repeat(500_000);
+      for (const endMs = performance.now() + 1.5 * timeoutMs; performance.now() < endMs;) {
+        await transaction.run({ sql: 'INSERT INTO sizes VALUES (length(?))', parameters: [value] });
+      }
+    await assert.rejects(async () => {
+      for (;;) {
+        await transaction.run({ sql: 'SELECT 1' });
+      }
+    }, { code: 'TRANSACTION_TIMEOUT' });
   });
 
   test('the last date of a column tells the shell and the dashboard how to read the first', { skip }, async (t) => {

@@ -103,3 +103,7 @@ test('a local time that clocks skipped or showed twice is refused with what it c
   assert.equal(read('2026-10-25 03:00'), '2026-10-25T02:00:00.000Z');
   assert.equal(read('2026-10-25 02:30+01:00'), '2026-10-25T01:30:00.000Z');
 });
+
+test('6M ago is refused, because it can mean minutes or months', () => {
+  assert.throws(() => parseMoment('to-time', '6M ago', 1e12), { message: /--to-time.*minutes or months/ });
+});

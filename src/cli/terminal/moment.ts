@@ -35,7 +35,7 @@ export interface Now {
  * @throws QuorateError INVALID_ARGUMENT
  */
 export function parseMoment(flag: string, text: string, nowMs: number): number {
-  const agoMs = parseDurationMs(text.replace(/\s+ago\s*$/i, ''));
+  const agoMs = parseDurationMs(text.replace(/\s+ago\s*$/i, ''), `--${flag}`);
   const atMs = agoMs === undefined ? parseDate(flag, text, { nowMs, expected: 'past' }) : Math.floor(nowMs - agoMs);
   if (atMs === undefined || atMs < 0) {
     throw new QuorateError('INVALID_ARGUMENT', `invalid time for --${flag}: ${JSON.stringify(text)}`, {

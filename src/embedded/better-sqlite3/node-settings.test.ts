@@ -52,7 +52,7 @@ test('a replica refuses the settings that it would ignore', () => {
 
 test('settings without the effect that they seem to have cause a warning', () => {
   assert.deepEqual(read({ ...replica, 'backup-to': 'file:///backups', 'backup-retention': '7d' }).warnings, []);
-  assert.match(read({ 'query-timeout': '1M' }).warnings.join(), /minutes, not months/);
+  assert.match(read({ 'query-timeout': '30.000ms' }).warnings.join(), /the dot is a decimal point/);
 });
 
 test('the settings of a backup or a bucket need their place, which an argument can give', (t) => {

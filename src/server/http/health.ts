@@ -198,7 +198,7 @@ function lagLimit(text: string | null): LagLimit | undefined {
     return undefined;
   }
   const bytes = parseBytes(text);
-  const ms = parseDurationMs(text);
+  const ms = parseDurationMs(text, 'lag');
   if (bytes !== undefined) {
     return { bytes };
   }
