@@ -579,7 +579,12 @@ const settingsSchema = v.object({
     upstream: v.optional(upstreamSchema),
     delayMs: v.optional(v.pipe(v.number(), v.integer(), v.minValue(0))),
     // Earlier versions stored `every 5M` for minutes, which is no longer accepted as input.
-    snapshotSchedule: v.optional(v.pipe(v.string(), v.transform((text) => text.replace(/(?<=\d\s*)M(?![A-Za-z])/, 'm')))),
+    snapshotSchedule: v.optional(
+      v.pipe(
+        v.string(),
+        v.transform((text) => text.replace(/(?<=\d\s*)M(?![A-Za-z])/, 'm')),
+      ),
+    ),
     forwardWrites: v.optional(v.boolean()),
     // Id of the node whose whole server is followed, if that created this replica.
     followed: v.optional(v.string()),

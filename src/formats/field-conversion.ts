@@ -152,7 +152,8 @@ function convertOther({ text, syntax }: Field, { type, affinity }: ColumnType, r
 
 function convertNumber({ text, syntax }: Field, column: ColumnType, rules: ValueRules): Conversion {
   const { name, type, affinity } = column;
-  const trimmed = text.trim();
+  // Spreadsheets in Scandinavia write the minus sign of Unicode.
+  const trimmed = text.trim().replace(/^\u2212/, '-');
   const expectsComma = rules.hasDecimalComma && syntax !== 'number';
   if (expectsComma && commaNumberPattern.test(trimmed)) {
     return storedNumber(trimmed.replace(/[.\s]/g, '').replace(',', '.'), affinity);

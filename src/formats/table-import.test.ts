@@ -441,6 +441,7 @@ test('a number that would lose digits, zeros or its spelling as a code is refuse
   }
   await assert.rejects(read('[{"v": 9400111899223197428490}]'), { message: /^line 1: .* would be stored as/ });
   await assert.rejects(new Local('CREATE TABLE t (a INT, b INT)').import('a,b\n,""\n'), /would be stored as NULL/);
+  assert.deepEqual(await stored('REAL', ['\u22123.5']), [-3.5]);
   assert.deepEqual(await stored('INTEGER', ['07867'], { isLenient: true }), [7867n]);
   assert.deepEqual(
     await stored('REAL', ['2.50', '+5', '1E3', '-0', '0.10000000000000001', '1.000000000000000056e-01', '']),

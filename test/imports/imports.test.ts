@@ -191,14 +191,17 @@ describe('imports', () => {
     await strict.execute('defaultdb', 'CREATE TABLE sizes (size)');
     using transaction = await RemoteTransaction.begin({ client: await strict.client() }, 'defaultdb');
     const value = 'x'.repeat(500_000);
-      for (const endMs = performance.now() + 1.5 * timeoutMs; performance.now() < endMs;) {
-        await transaction.run({ sql: 'INSERT INTO sizes VALUES (length(?))', parameters: [value] });
-      }
-    await assert.rejects(async () => {
-      for (;;) {
-        await transaction.run({ sql: 'SELECT 1' });
-      }
-    }, { code: 'TRANSACTION_TIMEOUT' });
+    for (const endMs = performance.now() + 1.5 * timeoutMs; performance.now() < endMs;) {
+      await transaction.run({ sql: 'INSERT INTO sizes VALUES (length(?))', parameters: [value] });
+    }
+    await assert.rejects(
+      async () => {
+        for (;;) {
+          await transaction.run({ sql: 'SELECT 1' });
+        }
+      },
+      { code: 'TRANSACTION_TIMEOUT' },
+    );
   });
 
   test('the last date of a column tells the shell and the dashboard how to read the first', { skip }, async (t) => {
