@@ -450,6 +450,11 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   }
 
   serialize(): Uint8Array {
+    if (this.#transaction?.hasWritten === true) {
+      throw new QuorateError('UNSUPPORTED_STATEMENT', 'serialize() cannot include the writes of an open transaction', {
+        hint: 'Call it before the first write, or after the commit.',
+      });
+    }
     using folder = createScratchFolder();
     const file = folder.file('content.sqlite');
     this.#options.exportNow(file);

@@ -71,6 +71,8 @@ export type CaptureStrategy =
       readonly writes: WriteSet;
       readonly table: TableShape;
       readonly resolvesConflicts: boolean;
+      /** Whether it changes no existing rows, so that its rows can be found by their rowids. */
+      readonly onlyAddsRows: boolean;
     }
   /**
    * A schema statement. Its text is logged after the rows that it changes: DROP TABLE runs the actions of foreign keys, and these fire
@@ -118,7 +120,7 @@ export function chooseCaptureStrategy(
   if (kind === 'schema') {
     return { kind: 'schema', writes };
   }
-  const insertTable = keywords.has('INSERT') ? tableOfDependentRows(schema, analysis, keywords) : undefined;
+  const insertTable = kind === 'write' ? tableOfDependentRows(schema, analysis) : undefined;
   // `reorderedTable` finds the table of an UPDATE whose result may depend on the order of its rows, which a trigger would change.
   const table = insertTable ?? (kind === 'write' ? reorderedTable(db, schema, analysis) : undefined);
   if (table === undefined) {
@@ -129,7 +131,12 @@ export function chooseCaptureStrategy(
     table.failsOnConflict ||
     table.ignoresOrRollsBackOnConflict;
   if (insertTable !== undefined) {
-    return { kind: 'row-by-row', writes, table, resolvesConflicts };
+    const changesOthers =
+      effects.writtenByTriggers.size > 0 ||
+      table.replacesOnConflict ||
+      keywords.has('REPLACE') ||
+      keywords.has('UPDATE');
+    return { kind: 'row-by-row', writes, table, resolvesConflicts, onlyAddsRows: !changesOthers };
   }
   return {
     kind: 'scan-order',
@@ -140,23 +147,34 @@ export function chooseCaptureStrategy(
   };
 }
 
-/** The table of an INSERT whose rows may depend on the rowids of each other, if it changes nothing but these rows. */
+/** The table of an INSERT whose rows may depend on the rowids of each other. */
 function tableOfDependentRows(
-  { tables }: SchemaSnapshot,
+  { tables, rows }: SchemaSnapshot,
   { sql, effects, returnsRows }: StatementAnalysis,
-  keywords: ReadonlySet<string>,
 ): TableShape | undefined {
-  const { insertTarget, functions, writtenByTriggers } = effects;
+  const { insertTarget, functions, contexts } = effects;
   const table = insertTarget?.isTemp === false ? tables.get(insertTarget.name) : undefined;
   // SQLite implements RETURNING as a trigger, so such an INSERT behaves the same with and without capture triggers.
   if (table?.kind !== 'ordinary' || table.keyedByPrimaryKey || !functions.has('last_insert_rowid') || returnsRows) {
     return undefined;
   }
+  // With a trigger of the schema for the INSERT, SQLite itself computes all rows first.
+  const hasTrigger = rows.triggers.some(
+    (row) => contexts.has(row.name) && foldCase(row.tbl_name) === table.foldedName && firesOnInsert(row.sql ?? ''),
+  );
+  return !hasTrigger && mayInsertSeveralRows(sql) ? table : undefined;
+}
+
+function firesOnInsert(triggerSql: string): boolean {
+  return tokenize(triggerSql).find(({ text }) => /^(INSERT|UPDATE|DELETE)$/.test(text))?.text === 'INSERT';
+}
+
+/** Whether an INSERT has a query or several lists of values. The commas of an upsert follow its DO. */
+function mayInsertSeveralRows(sql: string): boolean {
   const tokens = tokenize(sql);
-  const hasSeveralRows = topLevelTokenIndexes(tokens).some((i) => /^(?:SELECT|,)$/.test(tokens[i]?.text ?? ''));
-  const changesOthers =
-    writtenByTriggers.size > 0 || table.replacesOnConflict || keywords.has('REPLACE') || keywords.has('UPDATE');
-  return hasSeveralRows && !changesOthers ? table : undefined;
+  const words = topLevelTokenIndexes(tokens).map((i) => tokens[i]?.text);
+  const source = words.slice(words.indexOf('INTO'));
+  return source.some((word, i) => word === 'SELECT' || (word === ',' && !source.slice(0, i).includes('DO')));
 }
 
 /** The tables that exist after a statement and whose rows it may change. */

@@ -366,13 +366,9 @@ export class ChangeCapture {
   /**
    * Runs an INSERT that only adds rows to one table, without the triggers of that table, so that each row sees the `last_insert_rowid()` of
    * the one before. Then captures the rows after the largest earlier rowid. Call this in a savepoint.
-   * @returns undefined if a new row has a smaller rowid, or if the database has several primaries, whose keys need the triggers. The caller
-   * must then roll back
+   * @returns undefined if a new row has a smaller rowid. The caller must then roll back
    */
   insertRowByRow(table: TableShape, insert: () => StatementResult): StatementResult | undefined {
-    if (this.keyBlocks !== undefined) {
-      return undefined;
-    }
     const rowid = `t.${quoteIdentifier(table.keyColumns[0]?.name ?? '')}`;
     const last = this.#db.prepare(`SELECT max(${rowid}) AS id FROM main.${quoteIdentifier(table.name)} AS t`).get()?.id;
     const condition = last === null ? 'true' : `${rowid} > ${last}`;

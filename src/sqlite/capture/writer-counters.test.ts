@@ -136,8 +136,32 @@ test('each row of an insert sees the rowid of the one before it', () => {
     `INSERT INTO twin (v) ${values} RETURNING v`,
     `INSERT OR IGNORE INTO item (name) ${values}`,
     `INSERT INTO item (name) ${values}`,
-    'INSERT INTO twin VALUES (-5, last_insert_rowid()), (-4, 0)',
+    'INSERT INTO twin VALUES (-5, last_insert_rowid()), (-4, last_insert_rowid())',
+    'REPLACE INTO twin VALUES (1, last_insert_rowid()), (40, last_insert_rowid()), (2, last_insert_rowid())',
+    'INSERT INTO twin VALUES (50, last_insert_rowid()), (3, 0), (51, last_insert_rowid()) ON CONFLICT DO UPDATE SET v = last_insert_rowid()',
+    'INSERT INTO child VALUES (1), (2)',
+    'REPLACE INTO item (id, v) VALUES (1, last_insert_rowid()), (70, last_insert_rowid())',
+    'INSERT INTO watched VALUES (1, last_insert_rowid()), (1, 0), (9, last_insert_rowid()) ON CONFLICT DO UPDATE SET v = 1',
+    'CREATE TRIGGER inserted AFTER INSERT ON watched BEGIN INSERT INTO log VALUES (new.v, last_insert_rowid()); END',
+    `INSERT INTO watched (v) ${values}`,
+    'SELECT * FROM item, watched',
   ]);
+});
+
+test('total_changes() is refused where it would count the changes of all clients', () => {
+  using pair = new ReplicatedPair();
+  pair.run(...schema, three, 'INSERT INTO child VALUES (1)');
+  pair.run('CREATE TRIGGER gone AFTER DELETE ON child BEGIN INSERT INTO log VALUES (total_changes(), 0); END');
+  for (const sql of [
+    'CREATE TABLE total AS SELECT total_changes()',
+    'CREATE TEMP VIEW total AS SELECT total_changes()',
+    'CREATE TEMP TABLE total (n DEFAULT (total_changes()))',
+    'DROP TABLE item',
+  ]) {
+    assert.throws(() => pair.run(sql), { code: 'UNSUPPORTED_STATEMENT', message: /total_changes/ }, sql);
+  }
+  pair.run('CREATE TABLE total (n DEFAULT (total_changes()))', 'CREATE TABLE copied AS SELECT * FROM total');
+  pair.assertEqual();
 });
 
 test('a statement that runs again sees the same counters each time', () => {

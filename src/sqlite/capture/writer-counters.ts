@@ -5,6 +5,7 @@
  * finds the values of its client there. Other statements cost nothing: their effect on the counters follows from their result.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { QuorateError } from '../../errors/interface.ts';
 import {
   foldCase,
   identifierOf,
@@ -17,6 +18,7 @@ import {
 import type { ConnectionCounters, StatementResult } from '../driver/types.ts';
 import { dropsTable } from '../schema/table-successors.ts';
 import { setsChanges } from '../statements/connection-counters.ts';
+import type { StatementEffects } from '../statements/statement-authorizer.ts';
 import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
 import type { TableShape } from '../tables/table-shape.ts';
 import type { StatementAnalysis } from './capture-strategy.ts';
@@ -66,6 +68,18 @@ export function withClientTotalChanges(sql: string): string {
     sql,
     calls.map((call) => ({ ...call, text: `${totalFunction}(total_changes())` })),
   );
+}
+
+/**
+ * Refuses the schema statements whose calls of `total_changes()` are not rewritten, and would count the changes of all clients.
+ * @throws QuorateError UNSUPPORTED_STATEMENT
+ */
+export function refuseSharedTotalChanges(sql: string, effects: StatementEffects): void {
+  const runsIt = effects.functions.has('total_changes') && (effects.hasSelect || effects.firesTriggers);
+  if (runsIt || (effects.writesTemp && withClientTotalChanges(sql) !== sql)) {
+    const message = 'total_changes() would count the changes of all clients in this schema statement';
+    throw new QuorateError('UNSUPPORTED_STATEMENT', message, { hint: 'Call it in a SELECT, INSERT or UPDATE.' });
+  }
 }
 
 /**

@@ -2,7 +2,7 @@
  * Runs clients' statements on a primary so that their changes are captured, mostly by TEMP triggers, as the log record that replicas apply.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { assertInvariant, type ErrorCode } from '../../errors/interface.ts';
+import { assertInvariant, type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import type { CaptureStrategy, RowByRowStrategy, ScanOrderStrategy, WriteSet } from '../capture/capture-strategy.ts';
 import { AmbiguousRowidError, type ChangeCapture, type WriteResult } from '../capture/change-capture.ts';
 import type { ClientTransaction } from '../capture/client-transaction.ts';
@@ -65,6 +65,15 @@ class TooLargeForSessionError extends Error {
 }
 
 const rowSizeErrors: ReadonlySet<ErrorCode> = new Set(['MESSAGE_TOO_LARGE', 'QUERY_TOO_LARGE']);
+
+/** With several primaries, an INSERT needs the triggers of its table, so all its rows see the same `last_insert_rowid()`. */
+function requireSingleRow(result: StatementResult): StatementResult {
+  if (result.changes > 1) {
+    const message = 'an INSERT of several rows cannot call last_insert_rowid() in a multi-primary database';
+    throw new QuorateError('UNSUPPORTED_STATEMENT', message, { hint: 'Pass the rowid as a parameter.' });
+  }
+  return result;
+}
 
 export const emptyResult: StatementResult = { columns: [], columnTypes: [], rows: [], changes: 0, lastInsertRowid: 0n };
 
@@ -398,15 +407,20 @@ export class ClientExecutor {
    * matters for several rows, so it first runs like any other statement.
    */
   #insertRowByRow(strategy: RowByRowStrategy, execution: Execution): StatementResult {
-    const { writes, table } = strategy;
+    const { writes, table, onlyAddsRows } = strategy;
+    if (this.#capture.keyBlocks !== undefined) {
+      return this.#savepoints.atomically(() => requireSingleRow(this.#writeRows(writes, execution)));
+    }
     return this.#savepoints.atomically(() => {
       const start = this.#savepoints.top;
-      const result = this.#trySingleRow(strategy, execution) ?? this.#capture.insertRowByRow(table, execution.execute);
+      const result =
+        this.#trySingleRow(strategy, execution) ??
+        (onlyAddsRows ? this.#capture.insertRowByRow(table, execution.execute) : undefined);
       if (result !== undefined) {
         return result;
       }
       this.#savepoints.rollbackTo(start);
-      return this.#writeRows(writes, execution);
+      return this.#capture.withTableDiff(table, () => this.#writeRows(writes, execution));
     });
   }
 

@@ -10,7 +10,12 @@ import {
 import type { ChangeCapture } from '../capture/change-capture.ts';
 import { canPredictReplacedRows } from '../capture/conflict-triggers.ts';
 import { withCountedRows } from '../capture/large-virtual-writes.ts';
-import { type CounterUse, counterUseOf, withClientTotalChanges } from '../capture/writer-counters.ts';
+import {
+  type CounterUse,
+  counterUseOf,
+  refuseSharedTotalChanges,
+  withClientTotalChanges,
+} from '../capture/writer-counters.ts';
 import { collectRows, type ResultLimits, StatementCache } from '../driver/sqlite-statement.ts';
 import type { Dialect, IntegerType, SqlValue, Statement, StatementKind, StatementResult } from '../driver/types.ts';
 import { type BoundParameters, bindParameters, listParameters, type ParameterList } from '../driver/value-binding.ts';
@@ -136,6 +141,9 @@ export class StatementPreparer {
         : this.authorizer.prepare(rewritten, { appliesPragmas: false }).statement;
     const compiled = this.#compileWithStableRowid(withTotalRewritten, kind, purpose);
     const { sql, effects } = compiled;
+    if (kind === 'schema') {
+      refuseSharedTotalChanges(sql, effects);
+    }
     const statement = (kind === 'write' && this.#compileCountingRows(sql, effects)) || compiled.statement;
     if (kind === 'write' || (kind === 'schema' && effects.firesTriggers)) {
       this.#chooseReplaceCapture(sql, effects);

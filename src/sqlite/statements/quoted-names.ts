@@ -133,10 +133,10 @@ function usedDefinitions(db: DatabaseSync, schema: SchemaSnapshot, { sql, effect
   const views = new Set([...schema.rows.all.filter(({ type }) => type === 'view'), ...(tempViews as Definition[])]);
   const texts = [sql, ...used.map((trigger) => trigger.sql ?? '')];
   for (const text of texts) {
-    const names = foldedNamesIn(text);
+    const names = nameSetOf(text);
     for (const view of views) {
       // A column can have the name of a view, and SQLite may report a view only by a common table expression in it.
-      if (names.has(foldCase(view.name)) && !foldedNamesIn(view.sql ?? '').isDisjointFrom(reported)) {
+      if (names.has(foldCase(view.name)) && !nameSetOf(view.sql ?? '').isDisjointFrom(reported)) {
         views.delete(view);
         used.push(view);
         texts.push(view.sql ?? '');
@@ -146,8 +146,8 @@ function usedDefinitions(db: DatabaseSync, schema: SchemaSnapshot, { sql, effect
   return used;
 }
 
-function foldedNamesIn(sql: string): ReadonlySet<string> {
-  return new Set([...namesIn(sql)].map((name) => foldCase(name)));
+function nameSetOf(sql: string): ReadonlySet<string> {
+  return new Set(namesIn(sql));
 }
 
 /** Whether this is an ALTER TABLE that renames something or drops a column. */

@@ -106,3 +106,13 @@ test('triggers, last_insert_rowid() and errors work as without keys', () => {
   assert.deepEqual(pair.run(...temp).rows, [[5]]);
   pair.assertEqual();
 });
+
+test('an INSERT of several rows that calls last_insert_rowid() is refused, because all rows would see the same one', () => {
+  using pair = new ReplicatedPair({ multi });
+  pair.run('CREATE TABLE t (id INTEGER PRIMARY KEY, v)');
+  const insert = 'INSERT INTO t (v) VALUES (last_insert_rowid())';
+  assert.throws(() => pair.run(`${insert}, (last_insert_rowid())`), { code: 'UNSUPPORTED_STATEMENT' });
+  pair.run(insert);
+  assert.deepEqual(pair.run('SELECT count(*) FROM t').rows, [[1]]);
+  pair.assertEqual();
+});
