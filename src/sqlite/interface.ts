@@ -254,6 +254,7 @@ export {
   exportDatabase,
   FrozenFile,
 } from './snapshots/snapshot.ts';
+export { withLikeSkippingBlobs } from './sql/like-without-blobs.ts';
 export { ConnectionSettings, enforcesForeignKeys, isClientScopedPragma } from './sql/pragmas.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';
 export { sqlWithoutValues } from './sql/sql-without-values.ts';

@@ -434,16 +434,8 @@ const ofCounters: readonly AllowedDifference[] = [
     paths: replicated,
     subject:
       '`total_changes()` in `CREATE TABLE … AS`, in the schema of a `TEMP` object, or in a trigger that `DROP TABLE` fires',
-    here: 'counts the changes of all clients',
+    here: 'is refused',
     examples: [program(table, insert, 'B: CREATE TABLE total AS SELECT total_changes()')],
-  },
-  {
-    id: 'rowid-in-several-rows',
-    paths: replicated,
-    subject:
-      '`last_insert_rowid()` in an `INSERT` of several rows that is an upsert or `REPLACE`, whose triggers write, whose rowids are not above all earlier ones, or in a multi-primary database',
-    here: 'is the same for all rows',
-    examples: [program(table, 'REPLACE INTO t VALUES (last_insert_rowid()), (last_insert_rowid())')],
   },
 ];
 
@@ -548,13 +540,27 @@ const ofBetterSqlite3: readonly AllowedDifference[] = [
   {
     id: 'copies-of-committed-content',
     paths: adapterFilePaths,
-    subject: '`serialize()` and `backup()`',
-    here: 'have only committed content',
+    subject: '`serialize()` after the first write of a transaction',
+    here: 'is refused',
     calls: [
       connected((db) =>
         db.exec("BEGIN; CREATE TABLE t AS SELECT 'uncommitted' AS a").serialize().includes('uncommitted'),
       ),
     ],
+  },
+  {
+    id: 'like-in-definitions',
+    paths: adapterPaths,
+    subject: '`LIKE` and `GLOB` in a view, trigger, index, generated column or `CHECK`',
+    here: 'read a blob as a text. In statements they match no blobs, as in better-sqlite3, and may evaluate an operand twice',
+    calls: [connected((db) => db.exec("CREATE VIEW v AS SELECT x'61' LIKE 'a'").prepare('SELECT * FROM v').get())],
+  },
+  {
+    id: 'stat4',
+    paths: adapterPaths,
+    subject: '`ANALYZE`',
+    here: 'creates no `sqlite_stat4`, so a query can get another plan',
+    calls: [connected((db) => db.exec(`${table}; ANALYZE`).prepare('SELECT * FROM sqlite_stat4').all())],
   },
   {
     id: 'origin-in-schema-table',

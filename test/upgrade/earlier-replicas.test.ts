@@ -38,6 +38,7 @@ test('what an earlier replica cannot follow is refused until its node is upgrade
       'strings in double quotes in a schema',
       'transactions in chunks',
       'vector functions in a schema',
+      'soundex() in a schema',
     ],
   };
   assert.deepEqual((await primary.until(name, ({ upgrade }) => upgrade !== undefined)).upgrade, missing);

@@ -1,4 +1,5 @@
-import type { Engine } from './engine.ts';
+import { type ProgramFunction, withLikeSkippingBlobs } from '../../sqlite/interface.ts';
+import type { Engine, EngineStatement } from './engine.ts';
 import { FunctionErrors } from './function-errors.ts';
 import { sqliteError } from './sqlite-error.ts';
 
@@ -16,6 +17,8 @@ export class Connection {
   iterators = 0;
   isUnsafe = false;
   safeIntegers = false;
+  /** Whether the program has replaced SQLite's `like()` or `glob()`. */
+  #hasOwnLike = false;
 
   constructor(engine: Engine, log: ((sql: string) => void) | undefined, file: string | undefined) {
     this.engine = engine;
@@ -29,6 +32,28 @@ export class Connection {
 
   get isBusy(): boolean {
     return this.#isBusy;
+  }
+
+  define(defined: ProgramFunction): void {
+    this.engine.define(defined);
+    this.#hasOwnLike ||= defined.name === 'like' || defined.name === 'glob';
+  }
+
+  /** Prepares a statement in which LIKE and GLOB match no blobs, as in the SQLite of better-sqlite3. */
+  prepare(sql: string): EngineStatement {
+    const wasInTransaction = this.engine.inTransaction;
+    try {
+      const rewritten = this.#hasOwnLike ? sql : withLikeSkippingBlobs(sql);
+      if (rewritten !== sql) {
+        return this.engine.prepare(rewritten);
+      }
+    } catch (error) {
+      if (wasInTransaction && !this.engine.inTransaction) {
+        throw error;
+      }
+    }
+    // An error must be that of the program's own text. An upsert also needs that text to name a partial index by its condition.
+    return this.engine.prepare(sql);
   }
 
   requireOpen(): void {

@@ -88,8 +88,8 @@ export class Database {
     if (others.length > 0) {
       throw new RangeError('The supplied SQL string contains more than one statement');
     }
-    const statement = converted(() => connection.engine.prepare(text.sql));
-    return new Statement({ connection, database: this, source, statement, kind });
+    const statement = converted(() => connection.prepare(text.sql));
+    return new Statement({ connection, database: this, source, statement, parameters: text.parameters, kind });
   }
 
   exec(source: string): this {
@@ -99,7 +99,7 @@ export class Database {
     connection.requireFree();
     connection.requireNoIteratorsUnlessUnsafe();
     for (const { sql, parameters } of readStatements(source)) {
-      const statement = converted(() => connection.engine.prepare(sql));
+      const statement = converted(() => connection.prepare(sql));
       connection.run(sql, () => statement.run(new Array<null>(parameters.names.length).fill(null)));
     }
     return this;
@@ -128,12 +128,12 @@ export class Database {
   function(name: string, options: FunctionOptions | null, call: (...values: never[]) => unknown): this;
   function(...args: unknown[]): this {
     const defined = programFunction(args, this.#connection);
-    return this.#whenIdle(() => this.#connection.engine.define(defined));
+    return this.#whenIdle(() => this.#connection.define(defined));
   }
 
   aggregate(name: string, options: AggregateOptions): this {
     const defined = programAggregate(name, options, this.#connection);
-    return this.#whenIdle(() => this.#connection.engine.define(defined));
+    return this.#whenIdle(() => this.#connection.define(defined));
   }
 
   /** @throws TypeError always: Node.js offers no virtual tables */

@@ -15,6 +15,8 @@ interface StatementParts {
   readonly database: object;
   readonly source: string;
   readonly statement: EngineStatement;
+  /** Those of the source. The text that runs may refer to a `?` by its number. */
+  readonly parameters: ParameterList;
   /** Of `pragma()`, which may return no columns, or of `explain()`, which needs no values. */
   readonly kind: 'pragma' | 'explain' | undefined;
 }
@@ -52,11 +54,11 @@ export class Statement<Bound extends BindParameters = unknown[], Row = unknown> 
   #safeIntegers: boolean;
   #isLocked = false;
 
-  constructor({ connection, database, source, statement, kind }: StatementParts) {
+  constructor({ connection, database, source, statement, parameters, kind }: StatementParts) {
     this.#connection = connection;
     this.#statement = statement;
-    this.#list = statement.parameters;
-    this.#parameters = parametersOf(statement.parameters);
+    this.#list = parameters;
+    this.#parameters = parametersOf(parameters);
     this.#safeIntegers = connection.safeIntegers;
     this.#bound = kind === 'explain' ? new Array<null>(this.#parameters.count).fill(null) : undefined;
     Object.defineProperties(this, {

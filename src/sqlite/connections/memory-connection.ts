@@ -3,6 +3,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem } from '../../runtime/interface.ts';
 import { PreparedStatement } from '../driver/prepared-statement.ts';
 import type { ProgramFunction } from '../driver/program-functions.ts';
+import { registerSoundex } from '../driver/soundex.ts';
 import { createScratchFolder } from '../driver/temporary-files.ts';
 import type { Dialect } from '../driver/types.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
@@ -40,6 +41,7 @@ export class MemoryConnection implements Disposable {
     }
     const db = new DatabaseSync(':memory:', { defensive: true, allowBareNamedParameters: false, ...settings });
     registerVectorFunctions(db);
+    registerSoundex(db);
     if (content !== undefined && content.length > 0) {
       requireSerialization(db);
       db.deserialize(withoutWalMode(content));

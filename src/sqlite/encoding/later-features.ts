@@ -6,11 +6,12 @@
 import { QuorateError } from '../../errors/interface.ts';
 import { operationKinds } from './operation-format.ts';
 
-/** Vectors need no operation of their own. This number only marks the versions that have them, so the next kind is 13. */
+/** Functions need no operation of their own. These numbers only mark the versions that have them, so the next kind is 14. */
 const vectorsKind = 12;
+const soundexKind = 13;
 
 /** Highest kind of operation that this version can apply. */
-export const latestOperation: number = Math.max(vectorsKind, ...Object.values(operationKinds));
+export const latestOperation: number = Math.max(soundexKind, ...Object.values(operationKinds));
 
 /** The features that replicas of earlier versions cannot apply, each with the highest kind of operation of the first version that can. */
 const versionedFeatures = [
@@ -18,6 +19,7 @@ const versionedFeatures = [
   { name: 'strings in double quotes in a schema', firstOperationKind: operationKinds.merge },
   { name: 'transactions in chunks', firstOperationKind: operationKinds.chunk },
   { name: 'vector functions in a schema', firstOperationKind: vectorsKind },
+  { name: 'soundex() in a schema', firstOperationKind: soundexKind },
 ] as const;
 
 export type VersionedFeature = (typeof versionedFeatures)[number]['name'];

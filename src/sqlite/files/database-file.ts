@@ -7,6 +7,7 @@ import { pathToFileURL } from 'node:url';
 import { QuorateError } from '../../errors/interface.ts';
 import { isReadOnlyStorage, nodeFileSystem, withInheritedOwner } from '../../runtime/interface.ts';
 import { InterruptibleDatabase } from '../driver/progress-handler.ts';
+import { registerSoundex } from '../driver/soundex.ts';
 import { lacksSharedMemory, mapSqliteError } from '../driver/sqlite-errors.ts';
 import { registerVectorFunctions } from '../vectors/vector-functions.ts';
 
@@ -28,6 +29,7 @@ export function openDatabaseFile(path: string, options: DatabaseSyncOptions = {}
   const db = mayCreate ? withInheritedOwner(path, open) : open();
   useFullFsync(db);
   registerVectorFunctions(db);
+  registerSoundex(db);
   return db;
 }
 

@@ -1,6 +1,8 @@
 /** Checks of a schema change on the primary. They run after the statement, inside its savepoint, so that a refusal undoes it. */
 
 import { QuorateError } from '../../errors/interface.ts';
+import { calledFunctions } from '../driver/program-functions.ts';
+import { soundexName } from '../driver/soundex.ts';
 import { type ReplicaCapabilities, requireReplicaSupport } from '../encoding/later-features.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import type { SchemaRow } from '../tables/schema-hash.ts';
@@ -58,6 +60,7 @@ export function requireReplicasSupportSchema(
     hasDoubleQuotedStrings(before.rows.all, sql),
   );
   requireReplicaSupport('vector functions in a schema', replicas, () => needsVectorFunctions(sql));
+  requireReplicaSupport('soundex() in a schema', replicas, () => calledFunctions(sql).has(soundexName));
   requireCompatibleSqlite({ sql, tables: before.tables }, replicas);
 }
 

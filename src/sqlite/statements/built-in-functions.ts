@@ -1,6 +1,7 @@
 /** Knows which SQL functions are built into SQLite, and which may return another result when a statement runs again. */
 
 import { DatabaseSync } from 'node:sqlite';
+import { soundexName } from '../driver/soundex.ts';
 import { isInternalName } from '../tables/internal-schema.ts';
 import { searchFunction, vectorFunctionNames } from '../vectors/vector-functions.ts';
 
@@ -25,7 +26,7 @@ let cachedBuiltInNames: ReadonlySet<unknown> | undefined;
 function readBuiltInNames(): ReadonlySet<unknown> {
   using db = new DatabaseSync(':memory:');
   const rows = db.prepare('SELECT name FROM pragma_function_list').all();
-  return new Set([...rows.map(({ name }) => name), ...vectorFunctionNames]);
+  return new Set([...rows.map(({ name }) => name), ...vectorFunctionNames, soundexName]);
 }
 
 /** Whether every connection has a function with this name, which is in lower case. */
