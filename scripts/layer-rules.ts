@@ -3,7 +3,7 @@ export const layers: readonly (readonly string[])[] = [
   ['errors', 'proto'],
   ['runtime', 'position', 'formats'],
   ['api', 'admin', 'sql-text'],
-  ['config'],
+  ['config', 'sql-script'],
   ['migrations'],
   ['log', 'sqlite', 'tls', 'tracing', 'client'],
   ['database'],
@@ -81,7 +81,7 @@ export const allowedNeighbours: ReadonlySet<string> = new Set(['embedded>server'
 export const doorFile = 'interface.ts';
 
 /** The layers that use nothing of Node.js. Only these may run in browsers, as part of the dashboard. */
-export const browserLayers: readonly string[] = ['errors', 'formats', 'admin'];
+export const browserLayers: readonly string[] = ['errors', 'formats', 'admin', 'sql-text', 'sql-script'];
 
 /** The layers of which code for browsers may import types only. Generated messages need `Buffer` and gRPC when they run. */
 export const browserTypeLayers: readonly string[] = ['proto'];

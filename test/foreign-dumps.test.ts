@@ -175,12 +175,20 @@ describe('dumps of other tools', () => {
   });
 
   test('dumps without a transaction load with query, which the error of the shell names', async () => {
-    await assertLoads('query', plain, d1(plain));
     await assertLoads('query', full, separateExports(full));
     assert.match(
-      (await load('shell', d1(plain))).stderr,
-      /no such table: main\.user.*quorate query DATABASE - < FILE/s,
+      (await load('shell', separateExports(plain))).stderr,
+      /sqlite_sequence.*quorate query DATABASE - < FILE/s,
     );
+  });
+
+  test('a dump of D1 with a child before its parent loads whole or not at all', async () => {
+    for (const command of ['shell', 'query'] as const) {
+      await assertLoads(command, plain, d1(plain));
+      const { exitCode, rows } = await load(command, `${d1(plain)}INSERT INT`);
+      assert.notEqual(exitCode, 0);
+      assert.deepEqual(await rows("SELECT name FROM sqlite_schema WHERE name = 'item'"), []);
+    }
   });
 
   test('a dump that cannot be loaded stores nothing, and its error says what to use', async () => {

@@ -78,6 +78,7 @@ const seededTests = [
   'test/output-gate/transparency',
   'test/random-sessions/upserts.test.ts',
   'test/paths/fast-paths.test.ts',
+  'test/scripts/truncation.test.ts',
 ];
 
 /** Real processes, for each invariant of ARCHITECTURE.md. `quickTests` has more. */

@@ -5,14 +5,16 @@ import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type { NodeClient, QueryResult } from '../grpc-client/interface.ts';
 import { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 import type { AckLevel } from '../proto/interface.ts';
+import { controlsTransaction, ScriptRunner } from '../sql-script/interface.ts';
 import { DumpDetector, splitStatements } from '../sqlite/interface.ts';
 import { type CommandContext, collect, type Given, onServer } from './command-context.ts';
 import { type ManyQueries, queryDatabases, rowFormats } from './migrations/query-databases.ts';
 import { addSelectionFlags, type SelectionFlags } from './migrations/server-databases.ts';
 import { executeCancellably, tooLateWarning } from './shell/cancellable-sql.ts';
-import { LoadProgress, loadScript } from './shell/script-load.ts';
-import { linesOf } from './shell/script-runner.ts';
-import { shellCommand } from './shell/shell-transaction.ts';
+import { LoadProgress } from './shell/load-progress.ts';
+import { linesOf } from './shell/script-lines.ts';
+import { runWithDumpHint } from './shell/shell-scripts.ts';
+import { type Rows, ShellSession } from './shell/shell-session.ts';
 import { confirmationOptions } from './terminal/prompts.ts';
 import { parseParameters, sqlJson, valuesTable } from './terminal/sql-values.ts';
 import { stopSignal } from './terminal/stop-signal.ts';
@@ -113,7 +115,7 @@ async function queryOne(
   { client, waitFor, timeoutMs, acks, key, json }: Given<typeof queryOptions>,
   { database, sql, param }: GivenSql & { readonly database: string },
 ): Promise<void> {
-  const input = sql === '-' ? await readSqlInput() : { text: sql };
+  const input = sql === '-' ? await readSqlInput() : sqlInputOf(sql);
   const requestOptions = { '--param': param[0], '--wait-for': waitFor, '--acks': acks, '--key': key };
   if ('lines' in input) {
     requireNoOptions(requestOptions);
@@ -167,15 +169,21 @@ interface Load {
   readonly json: boolean;
 }
 
-/** Loads a dump, or a script that is too long for one request. */
+/** Runs as one transaction what one request cannot hold: a dump, a script with BEGIN, or a long one. */
 async function load(context: CommandContext, client: NodeClient, { database, lines, json }: Load): Promise<void> {
   using stop = stopSignal();
-  using progress = new LoadProgress(context.streams, context.runtime.clock);
-  const loaded = await loadScript(progress.count(lines), { client, database, signal: stop.signal });
+  const { streams, runtime } = context;
+  using progress = new LoadProgress(streams, runtime.clock);
+  using session = new ShellSession({ client, streams, database, mode: 'table', isInteractive: false });
+  const loaded = { statements: 0, changes: 0 };
+  const runner = new ScriptRunner<Rows>(session, {
+    onResult: (_, result) => {
+      loaded.statements += 1;
+      loaded.changes += Number(result?.changes ?? 0);
+    },
+  });
+  await runWithDumpHint(runner, progress.count(lines), { signal: stop.signal, isAtomicFrom: () => true });
   progress.end();
-  if (stop.signal.aborted) {
-    context.streams.err(tooLateWarning);
-  }
   const { statements, changes } = loaded;
   context.print(json, loaded, () => `${statements} statements, ${changes} ${changes === 1 ? 'row' : 'rows'} changed\n`);
 }
@@ -183,9 +191,13 @@ async function load(context: CommandContext, client: NodeClient, { database, lin
 function requireNoOptions(given: Readonly<Record<string, unknown>>): void {
   const name = Object.keys(given).find((option) => given[option] !== undefined);
   if (name !== undefined) {
-    throw new QuorateError('INVALID_ARGUMENT', `${name} cannot be used with a dump or a script of this length`, {
-      hint: 'Remove the option, or split the script.',
-    });
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      `${name} cannot be used with a dump, a script with BEGIN, or a script of this length`,
+      {
+        hint: 'Remove the option, or split the script.',
+      },
+    );
   }
 }
 
@@ -215,8 +227,8 @@ function resultText({ columns, rows, changes }: QueryResult): string {
 const maxLength = 16 * 1024 * 1024;
 const maxStatements = 10_000;
 
-/** Standard input: all of it if it fits in one request, otherwise a stream of its lines. */
-type SqlInput = { readonly text: string } | { readonly lines: AsyncIterable<string> };
+/** A script: all of it if it fits in one request, otherwise its lines. */
+type SqlInput = { readonly text: string } | Pick<Load, 'lines'>;
 
 /** @throws QuorateError INVALID_ARGUMENT if it is not UTF-8 */
 async function readSqlInput(): Promise<SqlInput> {
@@ -225,8 +237,7 @@ async function readSqlInput(): Promise<SqlInput> {
   for (let length = 0; length <= maxLength;) {
     const next = await lines.next();
     if (next.done === true) {
-      const text = begun.join('\n');
-      return isOneRequest(text) ? { text } : { lines: chained(begun, lines) };
+      return sqlInputOf(begun.join('\n'));
     }
     begun.push(next.value);
     length += next.value.length + 1;
@@ -234,9 +245,10 @@ async function readSqlInput(): Promise<SqlInput> {
   return { lines: chained(begun, lines) };
 }
 
-function isOneRequest(text: string): boolean {
+function sqlInputOf(text: string): SqlInput {
   const statements = splitStatements(text);
-  return statements.length <= maxStatements && statements.every((sql) => shellCommand(sql) === undefined);
+  const isOneRequest = statements.length <= maxStatements && !statements.some(controlsTransaction);
+  return isOneRequest ? { text } : { lines: text.split('\n') };
 }
 
 async function* chained(begun: readonly string[], lines: AsyncIterable<string>): AsyncGenerator<string> {

@@ -37,6 +37,7 @@ import {
 import { isQuorateError, QuorateError, withCaller } from '../errors/interface.ts';
 import type { ReadConsistency } from '../node/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
+import { requireReleasedSavepoints } from '../sql-script/interface.ts';
 import { ConnectionSettings, keyWithOwner, pragmaOf, splitStatements } from '../sqlite/interface.ts';
 import { processGate } from './better-sqlite3/process-gate.ts';
 import { EarlierDatabase } from './deprecated-methods.ts';
@@ -201,7 +202,9 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
 
   /** Runs a script of several statements, such as a schema, as one transaction. @throws as `run` does */
   async exec(script: string, options?: WriteOptions): Promise<BatchResult> {
-    return await this.batch(splitStatements(script), options);
+    const statements = splitStatements(script);
+    requireReleasedSavepoints(statements);
+    return await this.batch(statements, options);
   }
 
   async #transact<R extends object>(statements: readonly BatchStatement[], given: WriteOptions = {}) {

@@ -20,6 +20,7 @@ import {
   rolesOf,
 } from './folder-layouts.ts';
 import { type FileOrigin, type MigrationText, parseMigration, type Refusal } from './migration-text.ts';
+import { transactionRefusal } from './own-transactions.ts';
 import { referencedTables, type SchemaChange, schemaChangesOf } from './schema-outline.ts';
 
 export interface Migration extends MigrationText {
@@ -302,7 +303,10 @@ function readMigration(files: FileSystem, file: string, { tool, origin, settings
     checksum,
     equivalentChecksums: new Set([checksum, ...texts.flatMap((one) => [sha256(one), sha256(`\ufeff${one}`)])]),
     ...parsed,
-    refusal: parsed.refusal ?? (settings && flywayRefusal(settings, parsed.statements)),
+    refusal:
+      parsed.refusal ??
+      (settings && flywayRefusal(settings, parsed.statements)) ??
+      transactionRefusal(parsed.statements),
     changes: schemaChangesOf(parsed.statements),
     parents: referencedTables(parsed.statements),
   };

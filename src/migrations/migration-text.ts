@@ -74,9 +74,22 @@ interface Section {
 }
 
 export function parseMigration(text: string, tool: MigrationTool, origin: FileOrigin = 'unknown'): MigrationText {
-  if (tool === 'plain') {
-    return parseNumberedFile(text, origin);
-  }
+  const parsed = tool === 'plain' ? parseNumberedFile(text, origin) : parseGeneratedFile(text);
+  return endsInComment(text) ? { ...parsed, refusal: openCommentRefusal } : parsed;
+}
+
+const openCommentRefusal: Refusal = {
+  problem: 'the file ends inside a comment',
+  hint: 'Close the comment with */ unless the file was cut off.',
+};
+
+/** SQLite accepts such a text, but a migration that was cut off must not be recorded as applied. */
+function endsInComment(text: string): boolean {
+  const last = [...text.matchAll(anyComment)].at(-1)?.[1] ?? '';
+  return last.startsWith('/*') && !last.slice(2).endsWith('*/');
+}
+
+function parseGeneratedFile(text: string): MigrationText {
   // Unlike a comment, a breakpoint does not extend to the end of its line.
   const sections = sectionsOf(text, (comment) => comment.text.startsWith('--') && comment.text.includes(breakpoint));
   const parts = sections.flatMap(({ marker, sql }) => {

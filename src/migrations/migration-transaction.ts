@@ -7,9 +7,10 @@ import { randomUUID } from 'node:crypto';
 import type { HistoryRow } from '../admin/interface.ts';
 import type { QuorateError } from '../errors/interface.ts';
 import { quoteIdentifier, quoteString } from '../formats/interface.ts';
-import { firstKeyword, isPragmaValueOn, pragmaOf } from '../sql-text/interface.ts';
+import { isPragmaValueOn, pragmaOf } from '../sql-text/interface.ts';
 import { foreignKeyCheck } from './foreign-key-check.ts';
 import type { Migration, MigrationFolder } from './migration-folder.ts';
+import { inOneTransaction } from './own-transactions.ts';
 
 const historyChanged = 'quorate: the history has changed';
 
@@ -58,7 +59,7 @@ export function migrationTransaction(
     ...(needsHub ? detourToHub : []),
     ...guardedHistory(folder, history),
     ...before,
-    ...migration.statements.filter((sql) => !isReplaced(sql)),
+    ...inOneTransaction(migration.statements).filter((sql) => !isReplaced(sql)),
     ...after,
     recordSql(folder, migration, history),
     // A handle of the library keeps the last values, for the next migration and for the application.
@@ -85,7 +86,7 @@ function isReplaced(sql: string): boolean {
   const { name, argument } = pragmaOf(sql) ?? {};
   // The commit ends the deferral. If the pragma does that earlier, SQLite forgets the violations that it has deferred.
   const endsDeferral = name === 'defer_foreign_keys' && !isPragmaValueOn(argument ?? '');
-  return ['BEGIN', 'COMMIT', 'END'].includes(firstKeyword(sql)) || name === 'foreign_keys' || endsDeferral;
+  return name === 'foreign_keys' || endsDeferral;
 }
 
 function guardedHistory(folder: MigrationFolder, { rowCount }: KnownHistory): string[] {

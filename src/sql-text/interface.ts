@@ -2,3 +2,4 @@
 export * from './pragma-call.ts';
 export * from './statement-splitter.ts';
 export * from './tokenizer.ts';
+export * from './transaction-command.ts';

@@ -52,7 +52,8 @@ function skipBlanksAndComments(sql: string, offset: number): number {
     if (sql.startsWith('--', at)) {
       const lineEnd = sql.indexOf('\n', at);
       at = lineEnd < 0 ? sql.length : lineEnd + 1;
-    } else if (sql.startsWith('/*', at)) {
+    } else if (sql.startsWith('/*', at) && at + 2 < sql.length) {
+      // At the very end of a text, SQLite takes these two characters for operators, and so refuses a statement that was cut off there.
       const close = sql.indexOf('*/', at + 2);
       at = close < 0 ? sql.length : close + 2;
     }
@@ -129,6 +130,17 @@ export function tokenize(sql: string): Token[] {
   const tokens: Token[] = [];
   for (let token = nextToken(sql, 0); token !== undefined; token = nextToken(sql, token.end)) {
     tokens.push(token);
+  }
+  return tokens;
+}
+
+/** The first tokens of a text, up to this number. */
+export function leadingTokens(sql: string, count: number): Token[] {
+  const tokens: Token[] = [];
+  for (let token = nextToken(sql, 0); token !== undefined; token = nextToken(sql, token.end)) {
+    if (tokens.push(token) === count) {
+      break;
+    }
   }
   return tokens;
 }

@@ -5,7 +5,7 @@
  * `src/sqlite/DESIGN.md` explains how changes are captured, and why.
  */
 
-export type { PragmaCall } from '../sql-text/interface.ts';
+export type { PragmaCall, TransactionCommand } from '../sql-text/interface.ts';
 export {
   type CooperativeSplitOptions,
   classifyStatement,
@@ -14,9 +14,7 @@ export {
   pragmaOf,
   quoteIdentifier,
   quoteString,
-  type SplitScript,
   splitCooperatively,
-  splitScript,
   splitStatements,
   tokenize,
 } from '../sql-text/interface.ts';
@@ -259,7 +257,6 @@ export { ConnectionSettings, enforcesForeignKeys, isClientScopedPragma } from '.
 export { sqlWithValues } from './sql/sql-with-values.ts';
 export { sqlWithoutValues } from './sql/sql-without-values.ts';
 export {
-  ForeignKeysPragmaChecker,
   parseSavepoint,
   readStatement,
   readStatements,
@@ -268,7 +265,6 @@ export {
   requireSavepointRoom,
   type StatementText,
   savepointsAfter,
-  type TransactionCommand,
 } from './sql/statement-text.ts';
 export {
   counterFunctions,

@@ -31,6 +31,30 @@ test('a rebuild keeps the children of its table, and foreign keys work afterward
   assert.equal(await count(database, 'posts'), 0);
 });
 
+test('a file is refused unless its transactions are complete, or are those of a tool that wraps it', async (t) => {
+  const database = await newDatabase();
+  const folder = folderWith(t, { '1.sql': createUsers });
+  await migrate(database, folder);
+  const refused = {
+    'BEGIN; DELETE FROM posts;': /^2: .*BEGIN has no COMMIT/,
+    'SAVEPOINT s; DELETE FROM posts;': /SAVEPOINT s has no RELEASE s/,
+    'BEGIN; DELETE FROM posts; ROLLBACK;': /ROLLBACK is not allowed/,
+    'COMMIT; BEGIN; DELETE FROM posts;': /BEGIN has no COMMIT/,
+    'DELETE FROM posts /* only': /ends inside a comment/,
+  };
+  for (const [sql, message] of Object.entries(refused)) {
+    await assert.rejects(migrate(database, addFiles(folder, { '2.sql': sql })), {
+      code: 'MIGRATION_CONFLICT',
+      message,
+    });
+  }
+  assert.equal(await count(database, 'posts'), 1);
+  const wrapped =
+    'COMMIT; PRAGMA foreign_keys = OFF; BEGIN; DELETE FROM posts; COMMIT; PRAGMA foreign_keys = ON; BEGIN;';
+  await migrate(database, addFiles(folder, { '2.sql': wrapped }));
+  assert.equal(await count(database, 'posts'), 0);
+});
+
 test('a migration that breaks a foreign key or fails halfway leaves no trace', async (t) => {
   const database = await newDatabase();
   const folder = folderWith(t, { '1.sql': createUsers });

@@ -157,6 +157,11 @@ const caught: readonly { name: string; files: Record<string, string>; message: R
     message: /src\/formats\/a\.ts: runs in browsers, so it must not import node:fs/,
   },
   {
+    name: 'Node.js in the runner of scripts',
+    files: { 'sql-script/a.ts': "import { createReadStream } from 'node:fs';\n" },
+    message: /src\/sql-script\/a\.ts: runs in browsers, so it must not import node:fs/,
+  },
+  {
     name: 'a lower layer with Node.js in a layer that the dashboard uses',
     files: { 'admin/a.ts': "import { isoTime } from '../runtime/interface.ts';\n" },
     message: /src\/admin\/a\.ts: runs in browsers, so it must not use "runtime"/,

@@ -199,7 +199,7 @@ function addImport(group: Command, context: CommandContext): void {
       }
       if (await isText(file)) {
         throw new QuorateError('DATABASE_CORRUPT', 'the file is text, not a SQLite database', {
-          hint: `Create the database with: quorate database create ${name}. Then load a CSV file with: quorate shell ${name} -c ".import FILE TABLE", or an SQL dump with: quorate shell ${name} < FILE`,
+          hint: `Create the database with: quorate database create ${name}. Then load a CSV file with: quorate shell ${name} -c ".import FILE TABLE", or an SQL dump with: quorate query ${name} - < FILE`,
         });
       }
       const create = { database: name, role: '', replication: undefined, placement };

@@ -5,11 +5,12 @@ import path from 'node:path';
 import process from 'node:process';
 import { createInterface, type Interface } from 'node:readline/promises';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import type { Script } from '../../sql-script/interface.ts';
 import { writeError } from '../terminal/output.ts';
 import { complete } from './completion.ts';
 import { commandsOnTables, dotCommandWords } from './dot-commands.ts';
-import { ScriptRunner } from './script-runner.ts';
-import type { ShellSession } from './shell-session.ts';
+import { ShellScripts } from './shell-scripts.ts';
+import type { Rows, ShellSession } from './shell-session.ts';
 
 /** The state of the transaction, as shown in the prompt. */
 const marks = { none: '', open: '*', lost: '!' } as const;
@@ -21,7 +22,8 @@ const maxWaitingLines = 1_000;
 export class InteractiveShell {
   readonly #session: ShellSession;
   readonly #history: ShellHistory;
-  readonly #runner: ScriptRunner;
+  readonly #scripts: ShellScripts;
+  readonly #typed: Script<Rows>;
   readonly #lines: Interface;
   /** Cancels the running statement. */
   #running: AbortController | undefined;
@@ -29,7 +31,8 @@ export class InteractiveShell {
   constructor(session: ShellSession, history: ShellHistory) {
     this.#session = session;
     this.#history = history;
-    this.#runner = new ScriptRunner(session);
+    this.#scripts = new ShellScripts(session);
+    this.#typed = this.#scripts.prompt();
     this.#lines = createInterface({
       input: process.stdin,
       output: process.stdout,
@@ -49,7 +52,7 @@ export class InteractiveShell {
     for await (const [line] of typed as AsyncIterable<[string]>) {
       this.#history.add(line);
       await this.#run(line);
-      if (this.#runner.hasQuit) {
+      if (this.#scripts.hasQuit) {
         return;
       }
       this.#prompt();
@@ -60,9 +63,9 @@ export class InteractiveShell {
   async #run(line: string): Promise<void> {
     this.#running = new AbortController();
     try {
-      await this.#runner.take(line, this.#running.signal);
+      await this.#typed.take(line, this.#running.signal);
     } catch (thrown) {
-      this.#runner.clear();
+      this.#typed.clear();
       writeError(this.#session.streams, asQuorateError(thrown), false);
     } finally {
       this.#running = undefined;
@@ -75,7 +78,7 @@ export class InteractiveShell {
       this.#running.abort();
       return;
     }
-    this.#runner.clear();
+    this.#typed.clear();
     // Ctrl-E and Ctrl-U clear the line.
     this.#lines.write(null, { ctrl: true, name: 'e' });
     this.#lines.write(null, { ctrl: true, name: 'u' });
@@ -86,9 +89,7 @@ export class InteractiveShell {
   #prompt(): void {
     const { database, transaction } = this.#session;
     const name = `${database}${marks[transaction.state]}`;
-    this.#lines.setPrompt(
-      this.#runner.isInStatement ? `${' '.repeat(Math.max(0, name.length - 3))}...> ` : `${name}> `,
-    );
+    this.#lines.setPrompt(this.#typed.isInStatement ? `${' '.repeat(Math.max(0, name.length - 3))}...> ` : `${name}> `);
     this.#lines.prompt();
   }
 
@@ -99,7 +100,7 @@ export class InteractiveShell {
     for (const name of commandsOnTables) {
       commands.set(name, [...schema.keys()]);
     }
-    return complete(this.#runner.isInStatement ? ` ${line}` : line, { commands, schema });
+    return complete(this.#typed.isInStatement ? ` ${line}` : line, { commands, schema });
   }
 }
 

@@ -1,14 +1,14 @@
 import process from 'node:process';
 import type { Command } from 'commander';
 import { defineOptions, option } from '../../config/interface.ts';
-import { QuorateError } from '../../errors/interface.ts';
 import { defaultDatabaseName } from '../../node/interface.ts';
 import { type CommandContext, collect, onServer } from '../command-context.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { defaultHistoryFile, InteractiveShell, ShellHistory } from './interactive-shell.ts';
+import { LoadProgress } from './load-progress.ts';
 import { resultModes } from './result-text.ts';
-import { LoadProgress } from './script-load.ts';
-import { linesOf, ScriptRunner } from './script-runner.ts';
+import { linesOf } from './script-lines.ts';
+import { ShellScripts } from './shell-scripts.ts';
 import { ShellSession } from './shell-session.ts';
 
 const options = defineOptions('Shell', {
@@ -70,23 +70,7 @@ async function runScript(session: ShellSession, commands: readonly string[], pro
   using stop = stopSignal();
   // Ends the wait for the next line.
   stop.signal.addEventListener('abort', () => process.stdin.destroy(), { once: true });
-  if (commands.length === 0) {
-    await new ScriptRunner(session).runAll(progress.count(linesOf(process.stdin)), stop.signal);
-  }
-  for (const text of commands) {
-    const runner = new ScriptRunner(session);
-    await runner.runAll(text.split('\n'), stop.signal);
-    if (runner.hasQuit) {
-      break;
-    }
-  }
-  const wasOpen = session.end();
-  if (stop.signal.aborted) {
-    throw new QuorateError('CANCELLED', 'the shell was stopped');
-  }
-  if (wasOpen) {
-    throw new QuorateError('TRANSACTION_CLOSED', 'the input ended in an open transaction, which was rolled back', {
-      hint: 'End it with COMMIT;',
-    });
-  }
+  const parts =
+    commands.length === 0 ? [progress.count(linesOf(process.stdin))] : commands.map((text) => text.split('\n'));
+  await new ShellScripts(session).runInput(parts, stop.signal);
 }

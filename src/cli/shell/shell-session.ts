@@ -1,5 +1,6 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
+import type { BeginOptions, ScriptConnection } from '../../sql-script/interface.ts';
 import {
   ConnectionSettings,
   classifyStatement,
@@ -13,7 +14,7 @@ import type { Streams } from '../terminal/output.ts';
 import { executeCancellably, requireNotCancelled, tooLateWarning } from './cancellable-sql.ts';
 import type { SchemaNames } from './completion.ts';
 import { type ResultMode, resultText } from './result-text.ts';
-import { type ShellBeginOptions, type ShellCommand, ShellTransaction, shellCommand } from './shell-transaction.ts';
+import { type ShellBeginOptions, ShellTransaction } from './shell-transaction.ts';
 
 /** Maximum number of columns for completion. */
 const maxNames = 20_000;
@@ -27,11 +28,14 @@ const namesSql = `
   SELECT t.name, c.name FROM (${userTables} AND ncol > 0) t JOIN pragma_table_info(t.name) c
   ORDER BY t.name, c.cid LIMIT ${maxNames}`;
 
-interface Rows {
+/** The result of a statement. */
+export interface Rows {
   readonly columns: readonly string[];
   readonly rows: readonly (readonly SqlValue[])[];
   readonly changes: number | bigint;
 }
+
+const noRows: Rows = { columns: [], rows: [], changes: 0 };
 
 interface ShellSessionOptions {
   readonly client: NodeClient;
@@ -45,7 +49,7 @@ interface ShellSessionOptions {
 }
 
 /** The state of a shell: connection, database, transaction and output mode. */
-export class ShellSession implements Disposable {
+export class ShellSession implements ScriptConnection<Rows>, Disposable {
   readonly client: NodeClient;
   readonly streams: Streams;
   readonly transaction = new ShellTransaction();
@@ -82,13 +86,19 @@ export class ShellSession implements Disposable {
     this.#names = undefined;
   }
 
-  /** Runs a statement and prints its result. */
-  async run(sql: string, signal: AbortSignal): Promise<void> {
-    const command = shellCommand(sql);
-    if (command !== undefined) {
-      return await this.#runCommand(command, signal);
+  async begin(options: BeginOptions): Promise<void> {
+    await this.#begin({ ...options, loads: !this.#isInteractive });
+  }
+
+  async commit(signal: AbortSignal): Promise<void> {
+    await this.transaction.commit();
+    if (signal.aborted) {
+      this.streams.err(tooLateWarning);
     }
-    const { columns, rows, changes } = await this.query(sql, signal);
+  }
+
+  /** Prints the result of a statement. */
+  async show({ columns, rows, changes }: Rows = noRows): Promise<void> {
     if (columns.length > 0) {
       this.print(resultText({ columns, rows }, this.mode, this.streams.terminal?.columns));
     } else {
@@ -117,7 +127,7 @@ export class ShellSession implements Disposable {
       return await this.transaction.run({ sql, parameters }, signal);
     }
     const [result] = await this.runTogether([{ sql, parameters }], signal);
-    return result ?? { columns: [], rows: [], changes: 0 };
+    return result ?? noRows;
   }
 
   /** Runs statements as a transaction of their own. */
@@ -190,19 +200,6 @@ export class ShellSession implements Disposable {
     if (this.#isInteractive) {
       this.print(text);
     }
-  }
-
-  async #runCommand(command: ShellCommand, signal: AbortSignal): Promise<void> {
-    requireNotCancelled(signal);
-    if (command.action === 'begin') {
-      await this.#begin({ deferred: command.mode !== 'immediate', loads: !this.#isInteractive, signal });
-    } else {
-      await this.transaction[command.action]();
-    }
-    if (signal.aborted && command.action === 'commit') {
-      this.streams.err(tooLateWarning);
-    }
-    this.inform('ok\n');
   }
 
   async #begin(options: Omit<ShellBeginOptions, 'settings'>): Promise<void> {

@@ -1,6 +1,7 @@
 import { binarySize, encodeRows } from '../../api/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { DatabaseAccess, ExecutionReceipt, SqlResults } from '../../node/interface.ts';
+import { requireReleasedSavepoints } from '../../sql-script/interface.ts';
 import { rowBytes, type StatementResult, type StatementText } from '../../sqlite/interface.ts';
 import { GrowingHold } from '../decoding/decoded-requests.ts';
 import { heapCosts } from '../decoding/request-limits.ts';
@@ -198,6 +199,7 @@ export class SqlStream {
       const texts = await this.#context.texts.all(this.store.textOf(sql), hranaMaxBatchSteps, (text) => size.add(text));
       if (extension !== undefined) {
         const statements = texts.map((text) => ({ sql: text.sql }));
+        requireReleasedSavepoints(texts.map((text) => text.sql));
         return await this.session.transact(statements, extension);
       }
       for (const text of texts) {

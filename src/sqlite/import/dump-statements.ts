@@ -1,6 +1,6 @@
 /** Recognizes SQL dumps by their statements, because most programs that write them leave no mark. */
 import { QuorateError } from '../../errors/interface.ts';
-import { foldCase, identifierOf, keywordsOf, nextToken, parsePragma, type Token } from '../../sql-text/interface.ts';
+import { foldCase, identifierOf, keywordsOf, leadingTokens, parsePragma } from '../../sql-text/interface.ts';
 import { libsqlIndexTable } from '../vectors/libsql-file.ts';
 
 /** A statement of a kind that dumps consist of. */
@@ -27,7 +27,7 @@ const maxLeadingTokens = 8;
 
 /** Undefined for a statement that dumps do not have, such as a query or an update. */
 export function parseDumpStatement(sql: string): DumpStatement | undefined {
-  const head = leadingTokens(sql);
+  const head = leadingTokens(sql, maxLeadingTokens);
   const words = `${head.map(({ kind, text }) => (kind === 'word' ? text : '?')).join(' ')} `;
   for (const [prefixPattern, kind] of kindsByPrefix) {
     const keywords = prefixPattern.exec(words)?.[0];
@@ -46,16 +46,6 @@ export function parseDumpStatement(sql: string): DumpStatement | undefined {
   }
   const isSetting = words.startsWith('PRAGMA ') && typeof parsePragma(sql)?.argument === 'string';
   return isSetting || tablelessStatementPattern.test(words) ? { kind: 'other', table: '' } : undefined;
-}
-
-function leadingTokens(sql: string): Token[] {
-  const head: Token[] = [];
-  for (let token = nextToken(sql, 0); token !== undefined; token = nextToken(sql, token.end)) {
-    if (head.push(token) === maxLeadingTokens) {
-      break;
-    }
-  }
-  return head;
 }
 
 /** Whether a statement changes or deletes rows of the application, which dumps only add. */

@@ -308,7 +308,7 @@ function openError(cause: unknown, path: string): QuorateError {
     case resultCodes.notADatabase:
       return new QuorateError('DATABASE_CORRUPT', 'the file is not a SQLite database, or it is encrypted', {
         cause,
-        hint: 'To load an SQL dump: quorate shell DATABASE < FILE. Decrypt an encrypted database first.',
+        hint: 'To load an SQL dump: quorate query DATABASE - < FILE. Decrypt an encrypted database first.',
       });
     case resultCodes.busy:
       return new QuorateError('DATABASE_LOCKED', 'another program has locked the file', {

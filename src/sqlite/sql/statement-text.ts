@@ -1,37 +1,29 @@
 /**
  * What the text of a statement reveals without a connection: its kind, parameters, and transaction or savepoint command. Also has the
- * checks of savepoints and scripts that need only this.
+ * checks of savepoints that need only this.
  */
 
 import { QuorateError } from '../../errors/interface.ts';
 import { cachedByText } from '../../runtime/interface.ts';
 import {
   classifyStatement,
-  firstKeyword,
   foldCase,
   identifierOf,
-  isPragmaValueOn,
   type PragmaCall,
   parsePragma,
   pragmaOf,
   singleStatement,
   splitStatements,
   startsWithKeyword,
-  type Token,
+  type TransactionCommand,
   tokenize,
+  transactionCommandOf,
   verbOf,
 } from '../../sql-text/interface.ts';
 import type { Statement, StatementKind } from '../driver/types.ts';
 import { hasFewParameters, listParameters, type ParameterList } from '../driver/value-binding.ts';
 import { isInternalName } from '../tables/internal-schema.ts';
 import { isClientScopedPragma, isContentPragma, isReadPragma } from './pragmas.ts';
-
-/** A parsed BEGIN, COMMIT, ROLLBACK or savepoint statement. */
-export type TransactionCommand =
-  | { readonly action: 'begin'; readonly mode: 'deferred' | 'immediate' | 'readonly' }
-  | { readonly action: 'commit' | 'rollback' }
-  /** `name` is in lower case, as SQLite compares it. */
-  | { readonly action: 'savepoint' | 'release' | 'rollback-to'; readonly name: string };
 
 /** Properties of a statement that can be derived from its text without a connection. */
 export interface StatementText {
@@ -65,7 +57,7 @@ export const readSingleStatement: (text: string) => StatementText = cachedByText
 export function readStatement(sql: string): StatementText {
   const kind = classifyStatement(sql);
   const verb = verbOf(sql);
-  const command = kind === 'transaction-control' ? parseTransactionCommand(sql) : undefined;
+  const command = kind === 'transaction-control' ? transactionCommandOf(sql) : undefined;
   const pragma = kind === 'pragma' ? parsePragma(sql) : undefined;
   return {
     sql,
@@ -82,75 +74,6 @@ export function readStatement(sql: string): StatementText {
 /** The same classification as SQLite's sqlite3_stmt_readonly. */
 function isReadOnlyCommand(command: TransactionCommand | undefined): boolean {
   return command !== undefined && !(command.action === 'begin' && command.mode === 'immediate');
-}
-
-/** Parses a transaction statement; undefined if it is malformed, which SQLite then reports. */
-function parseTransactionCommand(sql: string): TransactionCommand | undefined {
-  const tokens = tokenize(sql);
-  const words = tokens.map((token) => (token.kind === 'word' ? token.text : ''));
-  switch (words[0]) {
-    case 'BEGIN':
-      return parseBegin(words);
-    case 'COMMIT':
-    case 'END':
-      return tokens.length === 1 || (tokens.length === 2 && words[1] === 'TRANSACTION')
-        ? { action: 'commit' }
-        : undefined;
-    case 'ROLLBACK':
-      return parseRollback(sql, tokens, words);
-    case 'SAVEPOINT':
-      return namedSavepointCommand('savepoint', sql, tokens, 1);
-    default:
-      return namedSavepointCommand('release', sql, tokens, words[1] === 'SAVEPOINT' && tokens.length > 2 ? 2 : 1);
-  }
-}
-
-/** Some clients send `BEGIN TRANSACTION READONLY` for read-only transactions; for SQLite, READONLY is a name. */
-function parseBegin(words: readonly string[]): TransactionCommand | undefined {
-  const [, ...rest] = words;
-  const modes = rest.filter((word) => word !== 'TRANSACTION');
-  const mode = modes[0] ?? 'DEFERRED';
-  if (modes.length > 1 || rest.length > 2) {
-    return undefined;
-  }
-  if (mode === 'READONLY') {
-    return { action: 'begin', mode: 'readonly' };
-  }
-  if (mode === 'DEFERRED' || mode === 'CONCURRENT') {
-    return { action: 'begin', mode: 'deferred' };
-  }
-  return mode === 'IMMEDIATE' || mode === 'EXCLUSIVE' ? { action: 'begin', mode: 'immediate' } : undefined;
-}
-
-function parseRollback(
-  sql: string,
-  tokens: readonly Token[],
-  words: readonly string[],
-): TransactionCommand | undefined {
-  const rest = words[1] === 'TRANSACTION' ? 2 : 1;
-  if (tokens.length === rest) {
-    return { action: 'rollback' };
-  }
-  return words[rest] === 'TO'
-    ? namedSavepointCommand(
-        'rollback-to',
-        sql,
-        tokens,
-        words[rest + 1] === 'SAVEPOINT' && tokens.length > rest + 2 ? rest + 2 : rest + 1,
-      )
-    : undefined;
-}
-
-function namedSavepointCommand(
-  action: SavepointCommand['action'],
-  sql: string,
-  tokens: readonly Token[],
-  at: number,
-): TransactionCommand | undefined {
-  const token = tokens[at];
-  return token === undefined || tokens.length !== at + 1
-    ? undefined
-    : { action, name: foldCase(identifierOf(sql, token)) };
 }
 
 /** A savepoint statement, which clients may use inside a transaction. */
@@ -248,40 +171,4 @@ export function readsContent(sql: string): boolean {
   return pragma === undefined
     ? tokenize(sql).some(({ kind, text }) => kind === 'word' && keywordsBeforeTable.has(text))
     : isContentPragma(pragma);
-}
-
-/**
- * Checks a script that runs as one transaction without saying so. Outside a transaction, SQLite would apply `PRAGMA foreign_keys`
- * between its statements; inside one, the pragma has no effect, and `DROP TABLE` would delete rows that the script wants to keep.
- */
-export class ForeignKeysPragmaChecker {
-  #enforcesForeignKeys = true;
-  #hasSeenStatement = false;
-  /** Whether a pragma after the first statement has asked for another value than the one in effect. */
-  #hasIneffectivePragma = false;
-
-  /** Checks the next statement. @throws QuorateError INVALID_ARGUMENT when it relies on a pragma without effect */
-  check(sql: string): void {
-    const pragma = pragmaOf(sql);
-    if (pragma === undefined) {
-      this.#hasSeenStatement = true;
-      if (this.#hasIneffectivePragma && changesRows(sql)) {
-        throw new QuorateError(
-          'INVALID_ARGUMENT',
-          'PRAGMA foreign_keys has no effect in the middle of a script, but a later statement relies on it',
-          {
-            hint: 'Move the pragma to the start of the script, or run each statement separately: quorate shell DATABASE < FILE',
-          },
-        );
-      }
-    } else if (pragma.name === 'foreign_keys' && pragma.argument !== null) {
-      const enforces = isPragmaValueOn(pragma.argument);
-      this.#hasIneffectivePragma = this.#hasSeenStatement && enforces !== this.#enforcesForeignKeys;
-      this.#enforcesForeignKeys = this.#hasSeenStatement ? this.#enforcesForeignKeys : enforces;
-    }
-  }
-}
-
-function changesRows(sql: string): boolean {
-  return classifyStatement(sql) === 'write' || firstKeyword(sql) === 'DROP';
 }

@@ -18,8 +18,8 @@ import {
 } from '../../../database/interface.ts';
 import { QuorateError } from '../../../errors/interface.ts';
 import { isInContactWithUpstream } from '../../../replication/interface.ts';
+import { ForeignKeysPragmaChecker } from '../../../sql-script/interface.ts';
 import {
-  ForeignKeysPragmaChecker,
   keyWithOwner,
   leavesTransactionOpen,
   type Statement,

@@ -4,6 +4,7 @@
 import type { Position } from '../../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../../errors/interface.ts';
 import type { Timers } from '../../../runtime/interface.ts';
+import { requireReleasedSavepoints } from '../../../sql-script/interface.ts';
 import { type Statement, splitCooperatively } from '../../../sqlite/interface.ts';
 import type { DatabaseAccess, SqlResults, SqlWriteOptions } from './database-access.ts';
 
@@ -64,6 +65,9 @@ async function splitAll(statements: readonly Statement[], scheduler: Cooperative
     }
     split.push(...texts.map((sql) => (texts.length === 1 ? { ...statement, sql } : { sql })));
     checkStatementCount(split.length);
+    if (texts.length > 1) {
+      requireReleasedSavepoints(texts);
+    }
   }
   if (split.length === 0) {
     throw new QuorateError('INVALID_ARGUMENT', 'the request contains no SQL statement');

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LoadProgress } from './script-load.ts';
+import { LoadProgress } from './load-progress.ts';
 
 test('a terminal shows how many lines of a long dump have run, and a pipe gets nothing', async () => {
   for (const terminal of [{ columns: 80, rows: 24 }, undefined]) {

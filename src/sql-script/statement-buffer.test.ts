@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { complete } from './completion.ts';
-import { StatementBuffer } from './script-runner.ts';
+import { StatementBuffer } from './statement-buffer.ts';
 
 test('a semicolon in a string, a comment or the body of a trigger ends no statement', () => {
   const buffer = new StatementBuffer();
@@ -35,25 +34,4 @@ test('blank lines and comments begin no statement, so that a command may follow'
   }
   buffer.add('/* open');
   assert.equal(buffer.isEmpty, false);
-});
-
-test('completion offers tables behind FROM, columns of a table behind its dot, keywords in the case that was begun', () => {
-  const schema = new Map([
-    ['orders', ['id', 'total sum']],
-    ['people', ['id', 'name']],
-  ]);
-  const source = {
-    commands: new Map([
-      ['.mode', ['csv', 'json']],
-      ['.nodes', []],
-    ]),
-    schema,
-  };
-  assert.deepEqual(complete('select * from ', source)[0], ['orders', 'people']);
-  assert.deepEqual(complete('select people.', source)[0], ['id', 'name']);
-  assert.deepEqual(complete('select orders.t', source), [['"total sum"'], 't']);
-  assert.deepEqual(complete('sel', source), [['select'], 'sel']);
-  assert.deepEqual(complete('SEL', source), [['SELECT'], 'SEL']);
-  assert.deepEqual(complete('.mode j', source), [['json'], 'j']);
-  assert.deepEqual(complete('.no', source), [['.nodes'], '.no']);
 });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
-import { linesOf } from './script-runner.ts';
+import { linesOf } from './script-lines.ts';
 
 const dumps = {
   mysqldump: [
