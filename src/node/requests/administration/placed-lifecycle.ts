@@ -1,6 +1,6 @@
 /** The steps that creating and deleting a database need when not every node of the cluster has it. */
 import type { GroupConfig, PlacementRule } from '../../../cluster/interface.ts';
-import { isQuorateError, QuorateError } from '../../../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import type { CreateDatabaseRequest } from '../../../proto/interface.ts';
 import { isWithinZones, requireGroupInZones, restrictionOf, zoneRuleOf } from '../../basics/group-config/zone-rules.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
@@ -214,7 +214,12 @@ export async function forgetGrantsInCluster(node: Node, name: string): Promise<v
         ? forgetGrantsAsPrimary(node, name)
         : groups.peers.forgetDatabase(primary.member, name));
     } catch (cause) {
-      if (!isQuorateError(cause) || runtime.clock.monotonicMs() > untilMs) {
+      const { code } = asQuorateError(cause);
+      // A primary that lacks this request lacks placement too, so it had a copy.
+      if (code === 'NOT_IMPLEMENTED') {
+        return;
+      }
+      if (code === 'INTERNAL' || runtime.clock.monotonicMs() > untilMs) {
         throw new QuorateError('UNAVAILABLE', `${name} was deleted, but the grants and tokens for it are still valid`, {
           hint: 'Before the name is used again, find them with "quorate user list" and "quorate token list", and revoke them.',
           cause,
