@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { initialCounters } from './statements/connection-counters.ts';
 import { ReplicatedPair, type Sql } from './testing/replicated-pair.ts';
 
 /** Each creates objects in the temp schema that hide the table `users`, or could. */
@@ -83,5 +84,16 @@ test('a TEMP table beside a table of the same name is written alone, and reports
   );
   assert.equal(lastInsertRowid, 42n);
   assert.deepEqual(pair.queryReplica('SELECT name FROM users'), [{ name: 'kept' }, { name: 'kept!' }]);
+  pair.assertEqual();
+});
+
+test('a client that keeps its connection cannot leave a TEMP table behind which hides an ordinary one', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE kept (a)');
+  const create = { sql: 'CREATE TEMP TABLE Kept (a)', counters: initialCounters };
+  const insert = 'INSERT INTO main.kept VALUES (1)';
+  assert.throws(() => pair.run(create, insert), { code: 'UNSUPPORTED_STATEMENT', message: /main\.Kept/ });
+  pair.run(create, insert, 'DROP TABLE temp.kept');
+  assert.deepEqual(pair.run('SELECT count(*) FROM kept').rows, [[1]]);
   pair.assertEqual();
 });

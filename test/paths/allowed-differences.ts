@@ -331,7 +331,7 @@ const ofStatements: readonly AllowedDifference[] = [
     id: 'temp-tables',
     paths: replicated,
     subject: '`TEMP` tables',
-    here: 'can be created only in a transaction, and last until it ends',
+    here: 'can be created only in a transaction, and last until it ends. Drop one that has the name of an ordinary table before the commit',
     examples: [program('CREATE TEMP TABLE t (a)', insert)],
   },
   {

@@ -194,6 +194,25 @@ export function refuseOnlyCreatingTemp(client: ClientTransaction): void {
   }
 }
 
+const hidingTempSql = `
+  SELECT hiding.name FROM temp.sqlite_schema AS hiding JOIN main.sqlite_schema AS hidden ON hidden.name = hiding.name COLLATE NOCASE
+  WHERE hiding.type IN ('table', 'view') AND hidden.type IN ('table', 'view') AND hiding.name NOT GLOB 'sqlite_*'`;
+
+/**
+ * A client whose connection outlasts the transaction expects its TEMP tables to stay. Its next statement fails if it uses one, unless the
+ * database has a table with that name, which it would then change.
+ * @throws QuorateError UNSUPPORTED_STATEMENT
+ */
+export function refuseHidingTemp(db: DatabaseSync, client: ClientTransaction): void {
+  const name = client.usesTemp && client.keepsCounters ? db.prepare(hidingTempSql).get()?.name : undefined;
+  if (name !== undefined) {
+    const message = `temp.${name} ends with this transaction, so later statements would use main.${name} instead`;
+    throw new QuorateError('UNSUPPORTED_STATEMENT', message, {
+      hint: 'Drop it before the commit, or give it another name.',
+    });
+  }
+}
+
 /**
  * Drops everything that a client transaction has left in the temp schema, where it would hide tables from other clients. Foreign
  * keys stay deferred, because switching that off would make SQLite forget violations.

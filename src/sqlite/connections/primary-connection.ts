@@ -8,6 +8,7 @@ import {
   appendFinalState,
   ClientTransaction,
   dropTempObjects,
+  refuseHidingTemp,
   refuseOnlyCreatingTemp,
 } from '../capture/client-transaction.ts';
 import { DeferredForeignKeys } from '../capture/foreign-keys.ts';
@@ -348,6 +349,7 @@ export class PrimaryConnection extends WritingConnection {
       // Full-text tables write their pending terms now, which can reach the size limit of the database.
       this.#runDetectingRollback(() => this.#capture.flush());
       refuseOnlyCreatingTemp(client);
+      refuseHidingTemp(this.#db, client);
       if (client.usesTemp) {
         dropTempObjects(this.#db);
         this.#preparer.clear();
