@@ -1,6 +1,7 @@
 /** Public interface of `quorate/libsql`: a database with the interface of `@libsql/client`, for which Drizzle, Kysely and others have drivers. */
 import { types } from 'node:util';
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
+import { DeadlockGuard, type LockHolder } from './libsql-deadlocks.ts';
 import type { BatchStatement, QuorateDatabase, StatementOutcome, Transaction } from './quorate-database.ts';
 import { columnsOf } from './rows.ts';
 import type { SqlParameters, SqlValue } from './sql-values.ts';
@@ -88,7 +89,9 @@ export class LibsqlError extends Error {
 
   constructor(cause: QuorateError) {
     const { sqliteCode, sqliteErrorNumber } = cause.details ?? {};
-    super(cause.message, { cause });
+    // As over Hrana, the message has the hint, because ORMs show nothing else.
+    const hasHint = cause.hint !== undefined && sqliteErrorNumber === undefined;
+    super(hasHint ? `${cause.message}. ${cause.hint}` : cause.message, { cause });
     this.code = typeof sqliteCode === 'string' && sqliteCode.startsWith('SQLITE_') ? sqliteCode : cause.code;
     this.rawCode = typeof sqliteErrorNumber === 'number' ? sqliteErrorNumber : undefined;
   }
@@ -230,6 +233,10 @@ class OpenTransaction implements LibsqlTransaction {
     return new OpenTransaction(await begun.promise, results, end, finished);
   }
 
+  get asLockHolder(): LockHolder {
+    return { tx: this.#tx, ended: this.#end.promise };
+  }
+
   execute(statement: LibsqlStatement, args?: LibsqlArguments): Promise<LibsqlResult> {
     return converted(() => this.#results.run(this.#tx, statementOf(statement, args)));
   }
@@ -274,8 +281,21 @@ class OpenTransaction implements LibsqlTransaction {
  */
 export function libsqlClient(db: QuorateDatabase, { intMode }: LibsqlOptions = {}): LibsqlClient {
   const results = new Results(intMode);
+  const guard = new DeadlockGuard(db);
+  const inTurn = <Result>(write: () => Promise<Result>) => guard.turnToWrite()?.then(write) ?? write();
+  const alone: Runner = {
+    all: (sql, args, options) => db.all(sql, args, options),
+    run: (sql, args, options) => inTurn(() => db.run(sql, args, options)),
+  };
+  const beginWriting = async () => {
+    const beginning = inTurn(() => OpenTransaction.begin(db, results, 'write'));
+    const onLocked = guard.enter();
+    const transaction = await beginning;
+    onLocked(transaction.asLockHolder);
+    return transaction;
+  };
   const runBatch = async (statements: readonly BatchStatement[]) => {
-    const batch = await db.batch(statements, results.options);
+    const batch = await inTurn(() => db.batch(statements, results.options));
     return batch.results.map((outcome) => results.ofOutcome(outcome as unknown as StatementOutcome<SqlValue[]>));
   };
   const read = (statements: readonly BatchStatement[]) =>
@@ -289,7 +309,7 @@ export function libsqlClient(db: QuorateDatabase, { intMode }: LibsqlOptions = {
   const client: LibsqlClient = {
     protocol: 'file',
     closed: false,
-    execute: (statement, args) => whileOpen(() => results.run(db, statementOf(statement, args))),
+    execute: (statement, args) => whileOpen(() => results.run(alone, statementOf(statement, args))),
     batch: (given, mode) => {
       const statements = given.map((statement) => statementOf(statement));
       return whileOpen(() => (mode === 'read' ? read(statements) : runBatch(statements)));
@@ -301,8 +321,9 @@ export function libsqlClient(db: QuorateDatabase, { intMode }: LibsqlOptions = {
           .map((statement) => (setsForeignKeys.test(statement.sql) ? nothing : statement));
         return (await runBatch([{ sql: noForeignKeys }, ...statements, { sql: foreignKeys }])).slice(1, -1);
       }),
-    transaction: (mode = 'write') => whileOpen(() => OpenTransaction.begin(db, results, mode)),
-    executeMultiple: (script) => whileOpen(async () => void (await db.exec(script))),
+    transaction: (mode = 'write') =>
+      whileOpen(() => (mode === 'write' ? beginWriting() : OpenTransaction.begin(db, results, mode))),
+    executeMultiple: (script) => whileOpen(async () => void (await inTurn(() => db.exec(script)))),
     sync: async () => undefined,
     reconnect: () => {
       client.closed = false;

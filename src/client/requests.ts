@@ -60,7 +60,8 @@ export async function sendRead(
     const { position, columns = [], rows } = await answer;
     const decode: RowDecoder = ({ readBigInts = false, returnArrays }) =>
       rowsOf({ columns, rows: rows(readBigInts) }, returnArrays);
-    return { rows: decode, position };
+    // A pragma of the connection is answered without a position, which must not be taken for that of a stale node.
+    return { rows: decode, position: position.txId === noPosition.txId ? undefined : position };
   }
   const position = after && encodePosition(after);
   const quorate = { read_only: true, consistency: wireConsistency(consistency), position, wait_ms: waitMs };

@@ -42,6 +42,7 @@ import { ConnectionSettings, keyWithOwner, pragmaOf, splitStatements } from '../
 import { processGate } from './better-sqlite3/process-gate.ts';
 import { EarlierDatabase } from './deprecated-methods.ts';
 import { EmbeddedTransaction } from './embedded-transaction.ts';
+import { HandleCounters } from './handle-counters.ts';
 import { HandleWriter } from './handle-writer.ts';
 import type { HostClient } from './host-client.ts';
 import { HostFeed } from './host-feed.ts';
@@ -80,6 +81,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
   readonly #writer: Writer;
   readonly #reader: LocalReader;
   readonly #settings: ConnectionSettings;
+  readonly #counters = new HandleCounters();
   readonly #positions: SharedPositions;
   readonly #gate: OutputGate;
   readonly #isJoined: boolean;
@@ -113,7 +115,14 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
       attachWriter({ name, port: this.#port, limits, positions: this.#positions }),
       settings,
     );
-    this.#reader = new LocalReader({ name, directory, positions: this.#positions, clock: runtime.clock, settings });
+    this.#reader = new LocalReader({
+      name,
+      directory,
+      positions: this.#positions,
+      clock: runtime.clock,
+      settings,
+      counters: this.#counters,
+    });
     this.#counted = processGate().countDatabase();
   }
 
@@ -143,7 +152,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
   async #readWith<R extends object>(sql: string, args: SqlParameters | undefined, options: ReadOptions): Promise<R[]> {
     this.#requireOpen();
     const { consistency = 'session', timeoutMs, readBigInts = false, returnArrays } = checkOptions(options);
-    const statement = { sql, parameters: parametersNow(args) };
+    const statement = { sql, parameters: parametersNow(args), counters: this.#counters.current };
     if (typeof consistency === 'object' && 'position' in consistency) {
       await this.waitFor(consistency.position, { timeoutMs });
       if (timeoutMs === undefined) {
@@ -215,7 +224,8 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     const onQueued = (stopWrite: () => void) => {
       stop = stopWrite;
     };
-    const written = this.#writer.transact(statements.map(statementNow), {
+    const counted = statements.map((statement) => this.#counters.attachTo(statementNow(statement)));
+    const written = this.#writer.transact(counted, {
       bigint,
       acks: level,
       key: keyWithOwner(key, application),
@@ -241,7 +251,8 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     this.#requireWritable();
     checkOptions(options);
     const { deferred = false, key } = options;
-    const transaction = new EmbeddedTransaction(deferred ? this.#deferred() : await withCaller(this.#writer.begin()));
+    const session = deferred ? this.#deferred() : await withCaller(this.#writer.begin());
+    const transaction = new EmbeddedTransaction(session, this.#counters);
     this.#transactions.add(transaction);
     try {
       const value = await this.#scope.run(() => action(transaction));

@@ -10,6 +10,7 @@ import {
 import { type ClientTransaction, rethrowIfUnacknowledged } from '../database/interface.ts';
 import { QuorateError, withCaller } from '../errors/interface.ts';
 import { Schedule, type Timers } from '../runtime/interface.ts';
+import type { HandleCounters } from './handle-counters.ts';
 import { parametersNow } from './parameters-now.ts';
 
 /** Milliseconds until `abort` stops the statements that delay its rollback, and between further attempts. */
@@ -18,13 +19,15 @@ const stopIntervalMs = 1_000;
 /** The transaction passed to the callback of `transaction()`, plus the methods that end it. */
 export class EmbeddedTransaction extends OpenTransaction {
   readonly #session: ClientTransaction;
+  readonly #counters: HandleCounters;
   readonly #unanswered = new Set<{ stop?: () => void }>();
   #ended = false;
   #isCommitting = false;
 
-  constructor(session: ClientTransaction) {
+  constructor(session: ClientTransaction, counters: HandleCounters) {
     super(0n);
     this.#session = session;
+    this.#counters = counters;
   }
 
   async run<R extends object = Row>(
@@ -38,7 +41,7 @@ export class EmbeddedTransaction extends OpenTransaction {
       });
     }
     const options = checkOptions(given);
-    const statement = { sql, parameters: parametersNow(args) };
+    const statement = this.#counters.attachTo({ sql, parameters: parametersNow(args) });
     const request: { stop?: () => void } = {};
     const onQueued = (stop: () => void) => {
       request.stop = stop;

@@ -9,8 +9,9 @@ import {
 } from '../database/interface.ts';
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import type { Clock } from '../runtime/interface.ts';
-import { type ConnectionSettings, ReadConnection } from '../sqlite/interface.ts';
+import { type ConnectionSettings, counterFunctions, ReadConnection } from '../sqlite/interface.ts';
 import { EarlierReader } from './deprecated-methods.ts';
+import type { HandleCounters } from './handle-counters.ts';
 import type { Snapshot, SyncReadOptions } from './types.ts';
 
 export interface LocalReaderOptions {
@@ -21,6 +22,7 @@ export interface LocalReaderOptions {
   readonly clock: Clock;
   /** Pragmas of the handle. */
   readonly settings: ConnectionSettings;
+  readonly counters: HandleCounters;
 }
 
 /** Reads on the caller's thread, over its own read-only connection. */
@@ -30,25 +32,29 @@ export class LocalReader extends EarlierReader implements Snapshot {
   readonly #positions: SharedPositions;
   readonly #directory: string;
   readonly #settings: ConnectionSettings;
+  readonly #counters: HandleCounters;
   #content: number;
   #opened: ReadConnection;
   #closed = false;
   #inSnapshot = false;
 
   /** @throws QuorateError IO_ERROR, DATABASE_CORRUPT */
-  constructor({ name, directory, positions, clock, settings }: LocalReaderOptions) {
+  constructor({ name, directory, positions, clock, settings, counters }: LocalReaderOptions) {
     super();
     this.#name = name;
     this.#clock = clock;
     this.#directory = directory;
     this.#settings = settings;
+    this.#counters = counters;
     this.#positions = positions;
     this.#content = positions.get('content');
     this.#opened = this.#open();
   }
 
   #open(): ReadConnection {
-    return ReadConnection.open(this.#path, { settings: this.#settings });
+    const connection = ReadConnection.open(this.#path, { settings: this.#settings });
+    connection.define(functionsOf(this.#counters));
+    return connection;
   }
 
   get #path(): string {
@@ -169,6 +175,11 @@ export class LocalReader extends EarlierReader implements Snapshot {
     }
     return rows;
   }
+}
+
+/** Outside the class, so that the functions of a connection do not refer to the connection. */
+function functionsOf(counters: HandleCounters) {
+  return counterFunctions(() => counters.current);
 }
 
 /** Error for a closed handle or database. */

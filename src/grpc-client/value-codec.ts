@@ -15,6 +15,7 @@ import type {
   StatementResult,
   TransactionPragmas,
 } from '../sqlite/interface.ts';
+import { counterNames } from '../sqlite/interface.ts';
 
 /** A result as received: integers are always bigint, so that no precision is lost. */
 export interface QueryResult {
@@ -77,14 +78,25 @@ export function fromWirePragmas(wire: WirePragmas): TransactionPragmas | undefin
 }
 
 function toWireCounters(counters: ConnectionCounters | undefined): WireCounters | undefined {
-  return counters && { ...counters, changes: BigInt(counters.changes), totalChanges: BigInt(counters.totalChanges) };
+  if (counters === undefined) {
+    return undefined;
+  }
+  const { changes, totalChanges, lastInsertRowid, unknown = [] } = counters;
+  return { changes: BigInt(changes), totalChanges: BigInt(totalChanges), lastInsertRowid, unknown: [...unknown] };
 }
 
 /** The field `counters` of a statement or result, if it has one. */
 function fromWireCounters(wire: WireCounters | undefined): Pick<Statement, 'counters'> {
-  return wire === undefined
-    ? {}
-    : { counters: { ...wire, changes: Number(wire.changes), totalChanges: Number(wire.totalChanges) } };
+  if (wire === undefined) {
+    return {};
+  }
+  const values = {
+    changes: Number(wire.changes),
+    totalChanges: Number(wire.totalChanges),
+    lastInsertRowid: wire.lastInsertRowid,
+  };
+  const unknown = counterNames.filter((name) => wire.unknown.includes(name));
+  return { counters: unknown.length === 0 ? values : { ...values, unknown } };
 }
 
 /** Encodes a statement with its parameters for an ExecuteRequest. */

@@ -268,9 +268,13 @@ export {
 } from './sql/statement-text.ts';
 export {
   counterFunctions,
+  counterNames,
   countersAfter,
   countersAfterFailure,
   initialCounters,
+  maySetCounters,
+  unknownCounterOf,
+  unknownCounters,
 } from './statements/connection-counters.ts';
 export { functionOnlyInQueriesError } from './statements/writer-functions.ts';
 export { lacksInternalTables } from './tables/hidden-tables.ts';

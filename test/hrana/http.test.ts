@@ -417,7 +417,7 @@ test('a stream whose transaction was rolled back by the server answers nothing b
   await impatient.execute('CREATE TABLE t (a, b)');
   const opened = await impatient.pipeline([begin, execute('INSERT INTO t VALUES (501, 0)')]);
   // The writer is free again when another transaction can begin.
-  const next = await impatient.pipeline([begin, close]);
+  const next = await impatient.pipeline([begin, execute('ROLLBACK'), close]);
   assert.equal(next.results[0].type, 'ok');
   const late = await impatient.pipeline(
     [execute('INSERT INTO t VALUES (502, 0)'), execute('SELECT 1'), execute('COMMIT'), { type: 'get_autocommit' }],
@@ -594,7 +594,9 @@ describe('a server with few places', async () => {
   test('no more requests run at once than the option says', async () => {
     const { baton } = await crowded.pipeline([begin]);
     const answers = await Promise.all(
-      Array.from({ length: 21 }, () => crowded.send('POST', '/v3/pipeline', { requests: [begin, close] })),
+      Array.from({ length: 21 }, () =>
+        crowded.send('POST', '/v3/pipeline', { requests: [begin, execute('ROLLBACK'), close] }),
+      ),
     );
     const codes = answers.map(({ body }) => body.code ?? body.results[0].error.code).sort();
     assert.deepEqual(codes, ['OVERLOADED', ...Array.from({ length: 20 }, () => 'SQLITE_BUSY')]);

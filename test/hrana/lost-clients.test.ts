@@ -16,7 +16,7 @@ await http.execute('CREATE TABLE t (a)');
 const slow = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000000) SELECT count(*) FROM n';
 
 async function assertWriterIsFree(): Promise<void> {
-  const { results } = await http.pipeline([execute('BEGIN IMMEDIATE'), { type: 'close' }]);
+  const { results } = await http.pipeline([execute('BEGIN IMMEDIATE'), execute('ROLLBACK'), { type: 'close' }]);
   assert.equal(results[0].error, undefined);
   assert.deepEqual((await http.execute('SELECT a FROM t')).rows, []);
 }

@@ -68,7 +68,17 @@ for (const [place, server] of Object.entries({ primary, replica })) {
       'BEGIN IMMEDIATE',
       pooled(counters),
     );
-    assert.deepEqual(seen, ['4', '0', 'ok', '0,0,0']);
+    assert.deepEqual(seen, ['4', '0', 'ok', 'UNSUPPORTED_STATEMENT']);
+  });
+
+  test(`on the ${place}, an idle baton has the counters, which are unknown on a stream for one call`, async () => {
+    await reset();
+    const store = 'UPDATE parent SET v = last_insert_rowid() RETURNING v';
+    const { baton } = await http.pipeline([execute('INSERT INTO parent VALUES (-4, 0)')]);
+    const later = await http.pipeline([execute(counters), execute(store), close], baton);
+    assert.deepEqual(later.results.slice(0, 2).map(summary), ['1,1,-4', '-4']);
+    assert.deepEqual((await http.pipeline([execute(counters)])).results.map(summary), ['0,0,0']);
+    assert.deepEqual([await run(counters), await run(store)].flat(), Array(2).fill('UNSUPPORTED_STATEMENT'));
   });
 
   test(`on the ${place}, numbers that JSON lacks reach the writer as they are`, async () => {

@@ -226,6 +226,7 @@ test('a savepoint that is refused begins no transaction', async () => {
   const { results } = await http.pipeline([
     execute(`SAVEPOINT "${'x'.repeat(2_000)}"`),
     { type: 'get_autocommit' },
+    execute('SELECT 1'),
     close,
   ]);
   assert.deepEqual([results[0].error.code, results[1].response.is_autocommit], ['MESSAGE_TOO_LARGE', true]);

@@ -132,10 +132,10 @@ const ofConnections: readonly AllowedDifference[] = [
   },
   {
     id: 'counters-per-transaction',
-    paths: [...apiPaths, 'hrana-http'],
+    paths: apiPaths,
     subject: '`last_insert_rowid()`, `changes()` and `total_changes()`',
-    here: 'start at 0 in each transaction and single statement, unless a Hrana stream [keeps them](hrana.md#counters). Use the result of the write, or `RETURNING`',
-    treat: treatments.resetCounters,
+    here: 'fail unless their own transaction has set them, because callers share a handle. Use the result of the write, or `RETURNING`. The same holds for [libSQL clients that use a stream for each call](hrana.md#counters)',
+    treat: treatments.skipUnknownCounters,
     examples: [program(table, insert, 'SELECT last_insert_rowid(), changes()')],
   },
   {

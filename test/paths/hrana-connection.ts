@@ -16,9 +16,13 @@ export class HranaConnection implements Connection {
   }
 
   static async open(server: HranaServer, database: string, transport: Transport): Promise<HranaConnection> {
-    return transport === 'http'
-      ? HranaConnection.#overHttp(new RawHttp(server), database)
-      : HranaConnection.#overSocket(await RawSocket.ready(server, database));
+    const connection =
+      transport === 'http'
+        ? HranaConnection.#overHttp(new RawHttp(server), database)
+        : HranaConnection.#overSocket(await RawSocket.ready(server, database));
+    // A stream that begins with a transaction may be one call of a pooling client, so its counters would be unknown.
+    await connection.#send([{ type: 'execute', stmt: { sql: 'PRAGMA foreign_keys' } }]);
+    return connection;
   }
 
   static #overHttp(http: RawHttp, database: string): HranaConnection {

@@ -74,10 +74,6 @@ export class Reference implements Disposable {
     return this.#sides[side].defined;
   }
 
-  enforcesForeignKeys(side: Side): boolean {
-    return this.#sides[side].db.pragma('foreign_keys', { simple: true }) === 1;
-  }
-
   counters(side: Side): Counters {
     const query = 'SELECT changes() AS changes, last_insert_rowid() AS rowid';
     return this.#sides[side].db.prepare<[], Counters>(query).safeIntegers().get() as Counters;

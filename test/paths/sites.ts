@@ -260,7 +260,7 @@ const objectsQuery = `SELECT type, name FROM sqlite_schema
 
 function dropScript(objects: readonly SchemaObject[]): string {
   const drops = objects.map(({ type, name }) => `DROP ${type} IF EXISTS "${name}"`);
-  return ['PRAGMA foreign_keys = OFF', ...drops, 'PRAGMA user_version = 0'].join(';');
+  return ['PRAGMA foreign_keys = OFF', ...drops, 'PRAGMA user_version = 0', 'PRAGMA foreign_keys = ON'].join(';');
 }
 
 async function clear(db: Pick<QuorateDatabase, 'all' | 'exec'>): Promise<void> {

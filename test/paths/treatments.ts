@@ -142,13 +142,16 @@ export const rowidOfStatement = ofStatements((step, { reference, next }) => {
   });
 });
 
-/** Over HTTP, a stream that has switched foreign keys off has state, so it keeps its counters. */
-export const resetCounters: Treatment = (step, { path, reference, next }) => {
-  const hasState = path === 'hrana-http' && !reference.enforcesForeignKeys(step.on);
-  if (!hasState && step.kind !== 'reopen' && !reference.inTransaction(step.on)) {
-    reference.setCounters(step.on, { changes: 0n, rowid: 0n });
+/** No program inserts this rowid. */
+const unknownRowid = -424_242n;
+
+/** Leaves out what may read the counters before its transaction has inserted a row. `random-calls.ts` checks those refusals. */
+export const skipUnknownCounters: Treatment = (step, { reference, next }) => {
+  if (step.kind !== 'reopen' && !reference.inTransaction(step.on)) {
+    reference.setCounters(step.on, { changes: 0n, rowid: unknownRowid });
   }
-  return next(step);
+  const mayRead = isSql(step) && /^(?!CREATE).*(changes\(\)|last_insert_rowid|last_change|last_seen)/s.test(step.sql);
+  return mayRead && reference.counters(step.on).rowid === unknownRowid ? [] : next(step);
 };
 
 export const keepRowidAfterFailure = ofStatements((step, { reference, next }) => {

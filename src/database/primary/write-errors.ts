@@ -116,8 +116,10 @@ export function databaseClosingError(): QuorateError {
 /** The error for a transaction that was open or idle for too long. */
 export function transactionTimeout(limit: 'idle' | 'total', limitMs: number): QuorateError {
   const message = `the transaction exceeded its ${limit} time limit of ${limitMs} ms and was rolled back`;
+  const slip =
+    'Inside db.transaction(async (tx) => …), write with tx: a write with db waits until the transaction times out.';
   return new QuorateError('TRANSACTION_TIMEOUT', message, {
-    hint: `Keep transactions short, or raise transaction-${limit}-timeout.`,
+    hint: `${slip} Otherwise keep transactions short, or raise transaction-${limit}-timeout.`,
     details: { limitMs },
   });
 }

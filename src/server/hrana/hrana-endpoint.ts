@@ -5,6 +5,7 @@ import type { HranaLimits } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { DatabaseAccess, type ReceivedRequest, type UnreadAnswers, version } from '../../node/interface.ts';
 import { exceedsShare } from '../../runtime/interface.ts';
+import { unknownCounters } from '../../sqlite/interface.ts';
 import { inSpan } from '../../tracing/interface.ts';
 import { maxSmallJsonBytes } from '../decoding/decoded-requests.ts';
 import { noteFailure, type RpcContext } from '../grpc/rpc.ts';
@@ -21,10 +22,12 @@ import {
 } from '../http/http-messages.ts';
 import { type HranaContext, hranaContext, hranaSpan, traceHeaders } from './hrana-context.ts';
 import { HranaSockets } from './hrana-sockets.ts';
-import { type BatonRequest, closeWithClient, HttpStreams, idleBaton, isEmpty } from './http-streams.ts';
+import { type BatonRequest, closeWithClient, HttpStreams, isEmpty } from './http-streams.ts';
+import { idleBatonOf } from './idle-batons.ts';
 import type { Pipeline, PipelineEntry, WireBatch } from './request-decoder.ts';
 import { type HranaRoute, routeOf, unnamedDatabase } from './routes.ts';
-import { CursorEntries, type SqlStream } from './sql-stream.ts';
+import type { IsLastRequest } from './sql-session.ts';
+import { CursorEntries, runsSql, type SqlStream } from './sql-stream.ts';
 import { runStatements } from './statement-list.ts';
 import type { ResponseBudget } from './values.ts';
 import { sendError } from './wire-error.ts';
@@ -216,16 +219,17 @@ export class HranaEndpoint {
     }
     const ends = requests.at(-1)?.type === 'close';
     const stream = this.#streams.streamOf(baton, access, ends);
+    noteDriver(stream, response.req);
     const remember = this.#streams.remember(request);
     const release = closeWithClient(stream, response);
     let next: string | undefined;
     let answer: string | undefined;
     try {
-      const results = await runEntries(this.#context, stream, requests);
+      const results = await runEntries(this.#context, stream, requests, { ends });
       // A client that has rolled back a lost transaction knows about it, and continues with a new stream.
       const hasEnded = ends || stream.session.isLossKnown || response.destroyed;
       next = hasEnded || isEmpty(stream) ? undefined : this.#streams.newBaton();
-      const nextBaton = JSON.stringify(next ?? (hasEnded ? null : idleBaton));
+      const nextBaton = JSON.stringify(next ?? (hasEnded ? null : idleBatonOf(stream.session.countersToContinue())));
       const text = `{"baton":${nextBaton},"base_url":null,"results":[${results.join(',')}]}`;
       // A client that disconnects also ends its transaction, which only the answer to a request that ends it does not hide.
       answer = ends || !response.destroyed ? text : undefined;
@@ -247,8 +251,14 @@ export class HranaEndpoint {
   }
 }
 
-function runsSql({ type }: PipelineEntry): boolean {
-  return type === 'execute' || type === 'batch' || type === 'sequence';
+/**
+ * Two drivers of libSQL replace their stream while the program keeps its connection: that for Rust, on which the packages `libsql` build,
+ * after each write, and that for Go whenever a connection is taken from the pool.
+ */
+function noteDriver({ session }: SqlStream, { headers }: IncomingMessage): void {
+  if (headers['x-libsql-client-version']?.toString().startsWith('libsql-remote-')) {
+    session.expectReplacement();
+  }
 }
 
 /** Milliseconds after which a pipeline lets others be served. Requests that fail early never wait for anything by themselves. */
@@ -259,7 +269,9 @@ async function runEntries(
   { node, longWork }: HranaContext,
   stream: SqlStream,
   requests: readonly PipelineEntry[],
+  { ends }: { readonly ends: boolean },
 ): Promise<string[]> {
+  const last = ends ? requests.findLast(runsSql) : undefined;
   const results: string[] = [];
   const budget = stream.newBudget();
   const { clock } = node.runtime;
@@ -270,7 +282,7 @@ async function runEntries(
       sinceMs = clock.monotonicMs();
     }
     try {
-      results.push(`{"type":"ok","response":${await runEntry(stream, request, budget)}}`);
+      results.push(`{"type":"ok","response":${await runEntry(stream, request, budget, () => request === last)}}`);
     } catch (error) {
       results.push(`{"type":"error","error":${stream.encodeError(error)}}`);
     }
@@ -278,7 +290,12 @@ async function runEntries(
   return results;
 }
 
-async function runEntry(stream: SqlStream, request: PipelineEntry, budget: ResponseBudget): Promise<string> {
+async function runEntry(
+  stream: SqlStream,
+  request: PipelineEntry,
+  budget: ResponseBudget,
+  isLast: IsLastRequest,
+): Promise<string> {
   switch (request.type) {
     case 'store_sql':
       stream.store.store(request.sqlId, request.sql, stream.session.access.identity.user);
@@ -289,7 +306,7 @@ async function runEntry(stream: SqlStream, request: PipelineEntry, budget: Respo
     case 'close':
       return '{"type":"close"}';
     default:
-      return await stream.run(request, budget);
+      return await stream.run(request, budget, isLast);
   }
 }
 
@@ -306,17 +323,20 @@ async function answerCursor(
   const request = { baton, access, body };
   await streams.answerAgain(request, true);
   const stream = streams.streamOf(baton, access, false);
+  noteDriver(stream, response.req);
   // Its entries are not kept.
   streams.remember(request)(undefined);
   const release = closeWithClient(stream, response);
   // The baton is sent before the batch runs, so the stream must be kept if it might hold state afterwards.
-  const next = isEmpty(stream) && !(await stream.mayHoldAfter(batch)) ? undefined : streams.newBaton();
+  const effects = isEmpty(stream) ? await stream.possibleEffectsOf(batch) : undefined;
+  const next = effects?.holdsState === false ? undefined : streams.newBaton();
+  const counters = effects?.setsCounters ? unknownCounters : stream.session.countersToContinue();
   const reader = readerOf(unread, response);
   const entries = new CursorEntries(stream, batch);
   let keeps = false;
   try {
     beginStream(response);
-    response.write(`{"baton":${JSON.stringify(next ?? idleBaton)},"base_url":null}\n`);
+    response.write(`{"baton":${JSON.stringify(next ?? idleBatonOf(counters))},"base_url":null}\n`);
     let lines = await entries.next(entriesAtOnce);
     while (lines.length > 0 && !response.destroyed) {
       if (!response.write(`${lines.join('\n')}\n`)) {

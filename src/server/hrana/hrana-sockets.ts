@@ -28,6 +28,7 @@ import type { JsonObject } from '../http/http-messages.ts';
 import { type HranaContext, hranaSpan, traceHeaders } from './hrana-context.ts';
 import { MessageCutter } from './message-cutter.ts';
 import { binaryMessage, type ClientMessage, type ConnectionRequest } from './request-decoder.ts';
+import { RoundTrips } from './round-trips.ts';
 import { routedSocket } from './routes.ts';
 import { SocketStreams } from './socket-streams.ts';
 import type { SqlStore } from './sql-stream.ts';
@@ -263,7 +264,12 @@ export class SocketConnection {
     this.#socket = socket;
     this.#trace = trace;
     this.#onGreeted = onGreeted;
-    this.#streams = new SocketStreams(context, database, socket, () => client.terminate());
+    const roundTrips = new RoundTrips(client, context.node.runtime.timers);
+    this.#streams = new SocketStreams(context, database, socket, {
+      disconnect: () => client.terminate(),
+      // Only `quorate/client` shares a connection, and it keeps its streams open.
+      receiveSent: async () => (this.#isShared ? undefined : await roundTrips.next()),
+    });
     client.on('message', (data, isBinary) => this.#receive({ bytes: data as Buffer, isBinary }));
     client.on('pong', () => {
       this.#unansweredPings = 0;

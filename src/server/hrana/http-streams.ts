@@ -4,16 +4,11 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { DatabaseAccess } from '../../node/interface.ts';
 import { BoundedCache, countUsers, exceedsShare, type Timer } from '../../runtime/interface.ts';
 import type { HranaContext } from './hrana-context.ts';
+import { countersOfBaton, isIdleBaton } from './idle-batons.ts';
 import { type SqlStore, SqlStream } from './sql-stream.ts';
 
 const batonBytes = 24;
 const batonPattern = /^[A-Za-z0-9_-]{32}$/;
-
-/**
- * Shared baton of all streams without state: a new stream is equivalent to the old one. Clients can therefore stay idle for any
- * time, and the server keeps nothing for them.
- */
-export const idleBaton = 'idle';
 
 interface Kept {
   readonly stream: SqlStream;
@@ -24,7 +19,7 @@ interface Kept {
 /**
  * Keeps HTTP streams between their requests. A baton is a random number that is valid for one request, for the same user and
  * database, and for tokens with at least the permissions of the first one. Batons do not survive a restart. Streams without
- * state use `idleBaton` and never expire.
+ * state have an idle baton (`idle-batons.ts`) and never expire.
  */
 export class HttpStreams {
   readonly #context: HranaContext;
@@ -68,7 +63,15 @@ export class HttpStreams {
    * @throws QuorateError OVERLOADED, STREAM_EXPIRED, PROTOCOL_ERROR
    */
   streamOf(baton: string | undefined, access: DatabaseAccess, ends: boolean): SqlStream {
-    return baton === undefined || baton === idleBaton ? this.open(access, ends) : this.#take(baton, access);
+    if (baton !== undefined && !isIdleBaton(baton)) {
+      return this.#take(baton, access);
+    }
+    const stream = this.open(access, ends);
+    const counters = baton === undefined ? undefined : countersOfBaton(baton);
+    if (counters !== undefined) {
+      stream.session.continueWith(counters);
+    }
+    return stream;
   }
 
   /** @param ends see `streamOf`. @throws QuorateError OVERLOADED */
@@ -230,7 +233,7 @@ class PastRequests {
 
 function streamExpired(): QuorateError {
   return new QuorateError('STREAM_EXPIRED', 'the stream has expired, and its uncommitted changes were rolled back', {
-    hint: 'Open a new stream. Open transactions expire when idle for longer than hrana-stream-idle-timeout.',
+    hint: 'Open a new stream. Open transactions expire when idle for longer than hrana-stream-idle-timeout, as when db.transaction(async (tx) => …) waits for a write with db instead of tx.',
   });
 }
 

@@ -3,7 +3,8 @@ import { type ConnectionAddresses, DatabaseAccess, type Identity } from '../../n
 import type { HeapHold } from '../decoding/decoded-requests.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type { ConnectionRequest, StreamRequest, WireBatch, WireRead } from './request-decoder.ts';
-import { CursorEntries, SqlStore, SqlStream } from './sql-stream.ts';
+
+import { CursorEntries, runsSql, SqlStore, SqlStream } from './sql-stream.ts';
 import { type StreamSlot, StreamSlots } from './stream-slots.ts';
 
 interface OpenStream {
@@ -13,6 +14,17 @@ interface OpenStream {
   tail: Promise<unknown>;
   /** An open cursor blocks other requests of the stream. */
   cursorId: number | undefined;
+  /** How many requests with SQL have arrived. */
+  sqlRequestCount: number;
+  /** Whether the client has asked to close it. */
+  isClosing?: true;
+}
+
+/** What streams can do with their connection. */
+interface SocketControl {
+  readonly disconnect: () => void;
+  /** Resolves when the messages that the client has sent so far have arrived. */
+  readonly receiveSent: () => Promise<void>;
 }
 
 interface OpenCursor {
@@ -30,16 +42,22 @@ export class SocketStreams {
   readonly #database: string;
   readonly #client: ConnectionAddresses;
   readonly #disconnect: () => void;
+  readonly #receiveSent: () => Promise<void>;
   readonly #store: SqlStore;
   readonly #slots: StreamSlots;
   readonly #streams = new Map<number, OpenStream>();
   readonly #cursors = new Map<number, OpenCursor>();
 
-  /** @param disconnect closes the connection */
-  constructor(context: HranaContext, database: string, client: ConnectionAddresses, disconnect: () => void) {
+  constructor(
+    context: HranaContext,
+    database: string,
+    client: ConnectionAddresses,
+    { disconnect, receiveSent }: SocketControl,
+  ) {
     this.#context = context;
     this.#client = client;
     this.#disconnect = disconnect;
+    this.#receiveSent = receiveSent;
     this.#database = database;
     this.#store = new SqlStore(context);
     this.#slots = new StreamSlots(context);
@@ -108,7 +126,16 @@ export class SocketStreams {
   }
 
   #onStream(open: OpenStream, request: StreamRequest): Promise<string> {
-    return runInTurn(open, () => open.stream.run(request, open.stream.newBudget()));
+    const number = runsSql(request) ? ++open.sqlRequestCount : undefined;
+    return runInTurn(open, () => open.stream.run(request, open.stream.newBudget(), () => this.#isLast(open, number)));
+  }
+
+  /** A client that uses a stream for one call sends `close_stream` right behind the request, without waiting for the answer. */
+  async #isLast(open: OpenStream, requestNumber: number | undefined): Promise<boolean> {
+    if (!open.isClosing && open.sqlRequestCount === requestNumber) {
+      await this.#receiveSent();
+    }
+    return open.isClosing === true && open.sqlRequestCount === requestNumber;
   }
 
   #read(read: WireRead): Promise<Buffer> {
@@ -125,7 +152,7 @@ export class SocketStreams {
     const access = new DatabaseAccess(this.#context.sql, database, identity, this.#client);
     const stream = new SqlStream(this.#context, access, this.#store);
     const slot = this.#slots.take();
-    this.#streams.set(streamId, { stream, slot, tail: slot.settled, cursorId: undefined });
+    this.#streams.set(streamId, { stream, slot, tail: slot.settled, cursorId: undefined, sqlRequestCount: 0 });
   }
 
   #stream(streamId: number): OpenStream {
@@ -150,6 +177,7 @@ export class SocketStreams {
   async #close({ streamId, atOnce }: { streamId: number; atOnce: boolean }): Promise<string> {
     const open = this.#stream(streamId);
     this.#streams.delete(streamId);
+    open.isClosing = true;
     if (atOnce) {
       open.slot.abandon();
     }

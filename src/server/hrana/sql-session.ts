@@ -2,12 +2,11 @@ import { type Position, rethrowIfUnacknowledged } from '../../database/interface
 import { asQuorateError, assertInvariant, errorCodes, QuorateError } from '../../errors/interface.ts';
 import type { DatabaseAccess, ExecutionReceipt, OpenTransaction, SqlResults } from '../../node/interface.ts';
 import {
+  type ConnectionCounters,
   ConnectionSettings,
   countersAfter,
   countersAfterFailure,
-  initialCounters,
   leavesTransactionOpen,
-  type PragmaCall,
   pragmaOf,
   type Statement,
   type StatementDescription,
@@ -17,7 +16,10 @@ import {
   sqlError,
   type TransactionCommand,
   type TransactionPragmas,
+  unknownCounterOf,
+  unknownCounters,
 } from '../../sqlite/interface.ts';
+import { droppedStateError, mayLeaveState, refuseUnusedPragmas } from './dropped-state.ts';
 import type { WireExtension } from './request-decoder.ts';
 import type { Execution } from './values.ts';
 
@@ -26,6 +28,9 @@ export interface ReadyStatement {
   readonly text: StatementText;
   readonly statement: Statement;
 }
+
+/** Tells whether a request is the last one of its stream. Over WebSocket, the answer takes a round trip. */
+export type IsLastRequest = () => boolean | Promise<boolean>;
 
 type State =
   | { readonly kind: 'autocommit' }
@@ -59,19 +64,32 @@ const abortReason = 'the stream was closed';
  *
  * A transaction that the server has rolled back (a timeout, a failover) stays "lost" until the session is closed. Clients send
  * the statements of a transaction without conditions, so the remaining ones would otherwise be committed one by one.
+ *
+ * Some clients open a stream for each call or transaction, while their programs see one connection. So the counters of a new session are
+ * unknown until it sets them, or turns out to be a connection of its own: it goes on after a request outside a transaction.
  */
 export class SqlSession {
   readonly #access: DatabaseAccess;
   readonly #closing = new AbortController();
   #state: State = autocommit;
   readonly #settings: ConnectionSettings;
-  #counters = initialCounters;
+  #counters = unknownCounters;
+  /** Whether the session may still turn out to be a connection, whose counters have started at 0. */
+  #isUndecided = true;
+  #hasRunSql = false;
+  /** Whether its client goes on with another stream when this one is closed. */
+  #willBeReplaced = false;
+  #isLastRequest: IsLastRequest = () => true;
   /** Whether its client has sent the field `quorate`. Such a client gives up a transaction whose commit has failed. */
   #isPooled = false;
 
   constructor(access: DatabaseAccess) {
     this.#access = access;
-    this.#settings = new ConnectionSettings((message) => access.warn(message));
+    this.#settings = this.#newSettings();
+  }
+
+  #newSettings(): ConnectionSettings {
+    return new ConnectionSettings((message) => this.#access.warn(message));
   }
 
   /** Aborts when the session is closed. */
@@ -102,11 +120,61 @@ export class SqlSession {
     return this.#access;
   }
 
+  /** The counters with which a later session can continue this one; undefined if a new one is equivalent. */
+  countersToContinue(): ConnectionCounters | undefined {
+    this.#noteContinuation();
+    return this.#isUndecided ? undefined : this.#counters;
+  }
+
+  /** Continues the connection that had these counters. */
+  continueWith(counters: ConnectionCounters): void {
+    this.#counters = counters;
+    this.#isUndecided = false;
+  }
+
+  /** Notes that the session is only a part of its client's connection, however long it lasts. */
+  expectReplacement(): void {
+    this.#willBeReplaced = true;
+    this.#isUndecided = false;
+  }
+
+  /** Call this before each request that runs SQL. Without it, a session takes its request for the last one. */
+  beginRequest(isLast: IsLastRequest): void {
+    this.#noteContinuation();
+    this.#isLastRequest = isLast;
+  }
+
+  #noteContinuation(): void {
+    if (this.#isUndecided && this.#hasRunSql && this.isAutocommit) {
+      this.#becomeConnection();
+    }
+  }
+
+  #becomeConnection(): void {
+    this.continueWith({ ...this.#counters, unknown: undefined });
+  }
+
+  /** Call this with the statements of a request before any of them runs. @throws QuorateError UNSUPPORTED_STATEMENT */
+  async refuseDroppedState(texts: readonly StatementText[], extension: WireExtension | undefined): Promise<void> {
+    if (!this.isAutocommit || (this.#settings.isDefault && !texts.some(mayLeaveState))) {
+      return;
+    }
+    if (extension !== undefined) {
+      return refuseUnusedPragmas(texts);
+    }
+    const mayMislead = this.#isUndecided || this.#willBeReplaced;
+    const error = mayMislead ? droppedStateError(texts, this.#settings.pragmas) : undefined;
+    if (error !== undefined && (await this.#isLastRequest())) {
+      throw error;
+    }
+  }
+
   /** Runs one statement; calls must not overlap. @throws QuorateError */
   async execute(ready: ReadyStatement, extension?: WireExtension): Promise<Execution> {
     const { command, clientScopedPragma } = ready.text;
     this.#checkExtension(extension, command);
     this.#isPooled ||= extension !== undefined;
+    this.#hasRunSql = true;
     if (command !== undefined) {
       return await this.#runCommand(command, ready, extension?.key);
     }
@@ -117,10 +185,9 @@ export class SqlSession {
       this.#settings.warnIfIgnored(pragmaOf(ready.text.sql));
     }
     if (clientScopedPragma !== undefined) {
-      if (extension !== undefined && this.isAutocommit) {
-        this.#refuseForPool(clientScopedPragma);
-      }
-      this.#settings.set(clientScopedPragma, { inTransaction: this.#state.kind !== 'autocommit' });
+      // Clients that send the field `quorate` use each stream for unrelated statements, so its pragmas must keep their defaults.
+      const settings = extension === undefined ? this.#settings : this.#newSettings();
+      settings.set(clientScopedPragma, { inTransaction: this.#state.kind !== 'autocommit' });
       if (this.#state.kind !== 'open') {
         return { result: this.#settings.resultOfPragma(clientScopedPragma), txId: undefined };
       }
@@ -138,6 +205,10 @@ export class SqlSession {
       const execution = await this.#run({ text, statement: { ...statement, counters: this.#counters } });
       return { ...execution, result: this.#count(statement, execution.result) };
     } catch (error) {
+      if (this.#isUndecided && this.isAutocommit && unknownCounterOf(error) && !(await this.#isLastRequest())) {
+        this.#becomeConnection();
+        return await this.#runCounted({ text, statement });
+      }
       this.#counters = hasRun(error) ? countersAfterFailure(this.#counters, statement.sql) : this.#counters;
       throw error;
     }
@@ -156,6 +227,7 @@ export class SqlSession {
     extension: WireExtension | undefined,
   ): Promise<SqlResults> {
     const counters = extension === undefined ? this.#counters : undefined;
+    this.#hasRunSql = true;
     // The writer passes the counters from one statement to the next.
     const list = statements.map((statement, i) =>
       counters && (isReadOnly || i === 0) ? { ...statement, counters } : statement,
@@ -182,21 +254,6 @@ export class SqlSession {
       pragmas: this.#takePragmas(),
       signal: this.signal,
     });
-  }
-
-  /** Clients that send the field `quorate` use each stream for unrelated statements, so its pragmas must keep their defaults. */
-  #refuseForPool(setting: PragmaCall): void {
-    const wanted = new ConnectionSettings(() => {}, this.#settings.pragmas);
-    wanted.set(setting, { inTransaction: false });
-    if (!wanted.isDefault) {
-      throw new QuorateError(
-        'UNSUPPORTED_STATEMENT',
-        `PRAGMA ${setting.name} affects only one of several connections`,
-        {
-          hint: 'Put it first in a batch or script: it then applies to all of its statements.',
-        },
-      );
-    }
   }
 
   /**

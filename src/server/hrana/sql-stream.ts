@@ -2,11 +2,12 @@ import { binarySize, encodeRows } from '../../api/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { DatabaseAccess, ExecutionReceipt, SqlResults } from '../../node/interface.ts';
 import { requireReleasedSavepoints } from '../../sql-script/interface.ts';
-import { rowBytes, type StatementResult, type StatementText } from '../../sqlite/interface.ts';
+import { maySetCounters, rowBytes, type StatementResult, type StatementText } from '../../sqlite/interface.ts';
 import { GrowingHold } from '../decoding/decoded-requests.ts';
 import { heapCosts } from '../decoding/request-limits.ts';
 import { noteFailure } from '../grpc/rpc.ts';
 import { BatchSize } from './batch-size.ts';
+import { mayLeaveState } from './dropped-state.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type {
   SqlReference,
@@ -17,7 +18,7 @@ import type {
   WireRead,
   WireStatement,
 } from './request-decoder.ts';
-import { type ReadyStatement, SqlSession } from './sql-session.ts';
+import { type IsLastRequest, type ReadyStatement, SqlSession } from './sql-session.ts';
 import { bound } from './sql-texts.ts';
 import type { Execution } from './values.ts';
 import {
@@ -51,7 +52,10 @@ export class SqlStream {
   }
 
   /** Runs a request and returns the `response` as JSON. @throws QuorateError */
-  async run(request: StreamRequest, budget: ResponseBudget): Promise<string> {
+  async run(request: StreamRequest, budget: ResponseBudget, isLast: IsLastRequest): Promise<string> {
+    if (runsSql(request)) {
+      this.session.beginRequest(isLast);
+    }
     switch (request.type) {
       case 'execute':
         return `{"type":"execute","result":${await this.execute(request.statement, budget)}}`;
@@ -76,6 +80,9 @@ export class SqlStream {
     await this.#waitFor(statement.waitForTxId, statement.extension);
     await this.#context.texts.read(this.store.textOf(statement.sql));
     const ready = this.#ready(statement);
+    if (mayLeaveState(ready.text) || this.session.holdsState) {
+      await this.session.refuseDroppedState([ready.text], statement.extension);
+    }
     return { execution: await this.session.execute(ready, statement.extension), text: ready.text };
   }
 
@@ -103,19 +110,12 @@ export class SqlStream {
     return `{"step_results":[${results.join(',')}],"step_errors":[${errors.join(',')}]}`;
   }
 
-  /** Whether a batch may leave state behind, such as an open transaction. */
-  async mayHoldAfter(batch: WireBatch): Promise<boolean> {
+  /** Whether a batch may leave state behind, such as an open transaction, and whether it may change the counters. */
+  async possibleEffectsOf(batch: WireBatch): Promise<{ readonly holdsState: boolean; readonly setsCounters: boolean }> {
     const size = this.#newSize();
     const steps = await this.#read(batch, size).finally(() => size.release());
-    return steps.some((step) => {
-      try {
-        const { command, clientScopedPragma } = step.ready().text;
-        return command !== undefined || clientScopedPragma !== undefined;
-      } catch {
-        // An invalid statement does not run.
-        return false;
-      }
-    });
+    const texts = textsOf(steps);
+    return { holdsState: texts.some(mayLeaveState), setsCounters: texts.some(({ sql }) => maySetCounters(sql)) };
   }
 
   /** Runs the steps of a batch and yields their outcomes. */
@@ -125,6 +125,7 @@ export class SqlStream {
     const size = this.#newSize();
     try {
       const steps = await this.#read(batch, size);
+      await this.session.refuseDroppedState(textsOf(steps), batch.extension);
       let index = 0;
       for await (const outcome of runBatch(this.session, steps, batch.extension)) {
         yield { outcome, step: steps[index] as BatchStep };
@@ -170,7 +171,7 @@ export class SqlStream {
         await reading(sql);
         text = this.#context.texts.one(sql);
         const ready = { text, statement: bound(text, statement) };
-        steps.push({ condition, wantRows, ready: () => ready });
+        steps.push({ condition, wantRows, text, ready: () => ready });
       } catch (error) {
         const ready = () => {
           throw error;
@@ -197,6 +198,7 @@ export class SqlStream {
     try {
       const { hranaMaxBatchSteps } = this.#context.limits;
       const texts = await this.#context.texts.all(this.store.textOf(sql), hranaMaxBatchSteps, (text) => size.add(text));
+      await this.session.refuseDroppedState(texts, extension);
       if (extension !== undefined) {
         const statements = texts.map((text) => ({ sql: text.sql }));
         requireReleasedSavepoints(texts.map((text) => text.sql));
@@ -255,7 +257,18 @@ function withoutValues(text: StatementText): ReadyStatement {
 interface BatchStep {
   readonly condition: WireCondition | undefined;
   readonly wantRows: boolean;
+  /** Absent if it is invalid. */
+  readonly text?: StatementText;
   ready(): ReadyStatement;
+}
+
+/** The statements that can run. */
+function textsOf(steps: readonly BatchStep[]): StatementText[] {
+  return steps.map(({ text }) => text).filter((text) => text !== undefined);
+}
+
+export function runsSql({ type }: { readonly type: string }): boolean {
+  return type === 'execute' || type === 'batch' || type === 'sequence';
 }
 
 /** Outcome of a step; undefined if its condition was not met. */
@@ -464,6 +477,8 @@ export class CursorEntries {
   /** An error of the whole batch is its last entry. */
   async *#entriesOf(stream: SqlStream, batch: WireBatch): AsyncGenerator<string> {
     let index = 0;
+    // A client closes its stream only when it has read the entries.
+    stream.session.beginRequest(() => false);
     try {
       for await (const { outcome, step } of stream.steps(batch)) {
         this.#heldBytes = heldBytesOf(outcome);

@@ -2,6 +2,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { SqlValue, StatementResult } from '../../sqlite/interface.ts';
 import { checkCount, listOf, objectOf, textOf } from '../http/http-messages.ts';
 import { BatchSize } from './batch-size.ts';
+import { refuseUnusedPragmas } from './dropped-state.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type { NamedValue, WireStatement } from './request-decoder.ts';
 import type { ReadyStatement, SqlSession } from './sql-session.ts';
@@ -43,6 +44,7 @@ async function runList(
     size.add(text, statement);
     ready.push({ text, statement: bound(text, statement) });
   }
+  refuseUnusedPragmas(ready.map(({ text }) => text));
   const onlyReads = ready.every(({ text }) => text.kind === 'read');
   const statements = ready.map(({ statement }) => statement);
   const { results } = await (onlyReads ? access.read(statements, { signal }) : access.transact(statements, { signal }));

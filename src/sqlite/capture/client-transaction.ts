@@ -9,7 +9,7 @@ import { quoteIdentifier } from '../../sql-text/interface.ts';
 import type { ConnectionCounters, Dialect, SqlValue } from '../driver/types.ts';
 import { ByteWriter } from '../encoding/byte-writer.ts';
 import { operationKinds, pragmaCodes, sequenceFlags } from '../encoding/operation-format.ts';
-import { initialCounters } from '../statements/connection-counters.ts';
+import { unknownCounters } from '../statements/connection-counters.ts';
 import { hasTable, isInternalName } from '../tables/internal-schema.ts';
 import {
   hideInternalStatistics,
@@ -32,7 +32,7 @@ export class ClientTransaction {
   readonly schemaAtStart: SchemaSnapshot;
   /** The number of statements that ran without an error. */
   statementCount = 0;
-  counters: ConnectionCounters = initialCounters;
+  counters: ConnectionCounters = unknownCounters;
   /**
    * Whether the client keeps `changes()`, `total_changes()` and `last_insert_rowid()` between transactions, so that its results must have
    * them.

@@ -89,12 +89,13 @@ test('total_changes() in the schema counts only the changes of the client, and s
   ]);
 });
 
-test('a transaction without counters starts at 0, and keeps the names of its columns', () => {
+test('a transaction passes its counters on, and keeps the names of its columns', () => {
   using pair = new ReplicatedPair();
   pair.run(...schema, three);
-  const { columns, rows, counters } = pair.run(select);
-  assert.deepEqual([columns, rows, counters], [select.slice(7).split(', '), [[0, 0, 0]], undefined]);
-  assert.deepEqual(pair.run('UPDATE item SET v = 0', 'SAVEPOINT a', 'ANALYZE', select).rows, [[3, 3, 0]]);
+  const { columns, rows, counters } = pair.run({ sql: select, counters: initialCounters });
+  assert.deepEqual([columns, rows, counters], [select.slice(7).split(', '), [[0, 0, 0]], initialCounters]);
+  const update = { sql: 'UPDATE item SET v = 0', counters: initialCounters };
+  assert.deepEqual(pair.run(update, 'SAVEPOINT a', 'ANALYZE', select).rows, [[3, 3, 0]]);
 });
 
 test('only a row that the statement itself inserts into a table with rowids sets the last rowid', () => {

@@ -15,14 +15,15 @@ import {
   tokenize,
   withEdits,
 } from '../../sql-text/interface.ts';
-import type { ConnectionCounters, StatementResult } from '../driver/types.ts';
+import type { ConnectionCounters, CounterName, StatementResult } from '../driver/types.ts';
 import { dropsTable } from '../schema/table-successors.ts';
-import { setsChanges } from '../statements/connection-counters.ts';
+import { setsChanges, withEffect } from '../statements/connection-counters.ts';
 import type { StatementEffects } from '../statements/statement-authorizer.ts';
 import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
 import type { TableShape } from '../tables/table-shape.ts';
 import type { StatementAnalysis } from './capture-strategy.ts';
 import type { ChangeCapture } from './change-capture.ts';
+import { sentinelRowid, UnknownCounterGuard } from './unknown-counters.ts';
 
 /** How a statement uses the counters. */
 export interface CounterUse {
@@ -151,8 +152,14 @@ const counterTable = 'temp._quorate_counters';
 const setCountersSql = `WITH RECURSIVE endless (x) AS (SELECT 1 UNION ALL SELECT 1 FROM endless)
   REPLACE INTO ${counterTable} SELECT ? FROM endless LIMIT ?`;
 
-/** No table is expected to have this rowid, so a statement that leaves it in place has inserted no row. */
-const sentinelRowid = -0x71c3_9a5e_04b7_d26fn;
+/** The unknown counters that a statement may read; undefined if there are none. */
+function unknownAmong(use: CounterUse, { unknown }: ConnectionCounters): readonly CounterName[] | undefined {
+  if (!use.readsChanges && !use.readsRowid && !use.readsTotalChanges) {
+    return undefined;
+  }
+  const reads = { changes: use.readsChanges, total_changes: use.readsTotalChanges, last_insert_rowid: use.readsRowid };
+  return unknown?.filter((name) => reads[name]);
+}
 
 interface RawCounters {
   readonly changes: bigint;
@@ -162,6 +169,7 @@ interface RawCounters {
 
 /** Runs statements with the counters of their client, and finds their effect on them. */
 export class WriterCounters {
+  readonly guard: UnknownCounterGuard;
   readonly #capture: ChangeCapture;
   readonly #selectCounters: StatementSync;
   readonly #setCounters: StatementSync;
@@ -180,7 +188,12 @@ export class WriterCounters {
   constructor(db: DatabaseSync, capture: ChangeCapture) {
     this.#capture = capture;
     const total = this.#clientTotal;
-    db.function(totalFunction, { useBigIntArguments: true }, (rawCounters) => (rawCounters as bigint) - total.offset);
+    this.guard = new UnknownCounterGuard(db);
+    const requireKnownTotal = this.guard.createTotalCheck();
+    db.function(totalFunction, { useBigIntArguments: true }, (rawTotal) => {
+      requireKnownTotal();
+      return (rawTotal as bigint) - total.offset;
+    });
     db.exec(`CREATE TABLE ${counterTable} (id INTEGER PRIMARY KEY)`);
     const exact = { readBigInts: true, returnArrays: true };
     this.#selectCounters = db.prepare('SELECT changes(), total_changes(), last_insert_rowid()', exact);
@@ -191,11 +204,8 @@ export class WriterCounters {
 
   /** The current counters of SQLite's connection. */
   get connectionCounters(): RawCounters {
-    const [changes, totalChanges, lastInsertRowid] = this.#selectCounters.get() as unknown as readonly [
-      bigint,
-      bigint,
-      bigint,
-    ];
+    const row = this.guard.unwatched(() => this.#selectCounters.get());
+    const [changes, totalChanges, lastInsertRowid] = row as unknown as readonly [bigint, bigint, bigint];
     return { changes, totalChanges, lastInsertRowid };
   }
 
@@ -208,7 +218,8 @@ export class WriterCounters {
     // Capture triggers show whether an upsert has inserted a row, which is cheaper than setting the last rowid before.
     const isWatched = setsRowid === 'maybe' && insertedTable !== undefined && this.#capture.watchInserts(insertedTable);
     const before = this.#loadClientCounters(use, client, { needsRowidSentinel: setsRowid === 'maybe' && !isWatched });
-    const result = run();
+    const unknown = unknownAmong(use, client);
+    const result = unknown === undefined ? run() : this.guard.watching(unknown, run);
     this.#recordChanges(use, before);
     const changes = this.#hasSetChanges ? result.changes : 0;
     const hasInserted = isWatched ? this.#capture.hasInserted : result.lastInsertRowid !== before?.lastInsertRowid;
@@ -240,16 +251,16 @@ export class WriterCounters {
     const { auditedTotalChanges, spilledRows } = this.#capture;
     const total =
       this.#totalChanges === undefined ? (auditedTotalChanges ?? changes) : this.#totalChanges - spilledRows;
-    return {
+    return withEffect(client, {
       changes,
-      totalChanges: client.totalChanges + total,
-      lastInsertRowid: this.#hasSetRowid ? lastInsertRowid : client.lastInsertRowid,
-    };
+      totalChanges: total,
+      lastInsertRowid: this.#hasSetRowid ? lastInsertRowid : undefined,
+    });
   }
 
   /**
    * Sets the counters that a statement reads to the values of its client. Those that it may or may not set get a sentinel value, which
-   * shows afterwards whether it did.
+   * shows afterwards whether it did, and so do unknown ones.
    * @returns SQLite's counters after that; undefined if the statement does not need them
    */
   #loadClientCounters(
@@ -258,8 +269,8 @@ export class WriterCounters {
     { needsRowidSentinel }: { readonly needsRowidSentinel: boolean },
   ): RawCounters | undefined {
     const sentinelChanges = use.setsChanges === 'maybe' ? 1 : undefined;
-    const changes = use.readsChanges ? client.changes : sentinelChanges;
-    const rowid = use.readsRowid ? client.lastInsertRowid : needsRowidSentinel ? sentinelRowid : undefined;
+    const changes = use.readsChanges ? this.#changesOf(client) : sentinelChanges;
+    const rowid = use.readsRowid ? this.#rowidOf(client) : needsRowidSentinel ? sentinelRowid : undefined;
     const needsTotal = use.changesRowsIndirectly && this.#capture.auditedTotalChanges === undefined;
     if (changes === undefined && rowid === undefined && !use.readsTotalChanges && !needsTotal) {
       return undefined;
@@ -274,6 +285,14 @@ export class WriterCounters {
     }
     this.#clientTotal.offset = rawCounters.totalChanges - BigInt(client.totalChanges);
     return rawCounters;
+  }
+
+  #changesOf({ changes, unknown }: ConnectionCounters): number {
+    return unknown?.includes('changes') ? this.guard.sentinelChanges : changes;
+  }
+
+  #rowidOf({ lastInsertRowid, unknown }: ConnectionCounters): bigint {
+    return unknown?.includes('last_insert_rowid') ? sentinelRowid : lastInsertRowid;
   }
 
   #setConnectionCounters(changes: number, rowid: bigint): void {

@@ -28,7 +28,7 @@ import type { PrivateSchema } from '../merge/private-schema.ts';
 import { requireReplicasSupportSchema, validateSchemaChange } from '../schema/schema-rules.ts';
 import { dropsTable, tempTableMarker } from '../schema/table-successors.ts';
 import { parseSavepoint, requireSavepointRoom } from '../sql/statement-text.ts';
-import { countersAfterFailure } from '../statements/connection-counters.ts';
+import { countersAfterFailure, unknownCounterOf } from '../statements/connection-counters.ts';
 import { legacyAlterSql } from '../tables/schema-statements.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../tables/table-catalogue.ts';
 import type { TableShape } from '../tables/table-shape.ts';
@@ -132,6 +132,7 @@ export class ClientExecutor {
       client.keepsCounters = true;
     }
     this.#hasStatementStarted = false;
+    this.#counters.guard.beginStatement();
     try {
       const result = this.#runWithBoundedSession(client, request, integerType);
       const counters = this.#hasStatementStarted
@@ -141,9 +142,10 @@ export class ClientExecutor {
       const { columns, columnTypes, rows, changes, lastInsertRowid } = result;
       return client.keepsCounters ? { columns, columnTypes, rows, changes, lastInsertRowid, counters } : result;
     } catch (error) {
-      client.counters = this.#hasStatementStarted
-        ? countersAfterFailure(client.counters, request.sql)
-        : client.counters;
+      // A statement that is refused for an unknown counter must be refused again if it is repeated.
+      if (this.#hasStatementStarted && unknownCounterOf(error) === undefined) {
+        client.counters = countersAfterFailure(client.counters, request.sql);
+      }
       throw error;
     }
   }
@@ -174,13 +176,16 @@ export class ClientExecutor {
     }
   }
 
-  /** Prepares and runs a statement again with other capture triggers, if the present ones have caused the error. Otherwise rethrows it. */
+  /** Prepares and runs a statement again with other capture triggers or sentinels, if the present ones have caused the error. Otherwise rethrows it. */
   #retryPrepare(
     error: unknown,
     client: ClientTransaction,
     request: Statement,
     integerType: IntegerType,
   ): StatementResult {
+    if (this.#counters.guard.wantsRetry(error)) {
+      return this.#runWithCaptureFallback(client, request, integerType);
+    }
     // Triggers cannot tell which row a REPLACE with the rowid -1 deletes, so the rows are compared before and after the statement.
     if (error instanceof AmbiguousRowidError && this.#preparer.captureNetEffect(error.table)) {
       return this.#runWithCaptureFallback(client, request, integerType);

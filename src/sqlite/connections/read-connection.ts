@@ -52,7 +52,7 @@ import {
 } from '../sql/pragmas.ts';
 import { isSchemaTable, withInternalTablesHidden } from '../sql/rewritten-statement.ts';
 import { readSingleStatement } from '../sql/statement-text.ts';
-import { counterFunctions, initialCounters } from '../statements/connection-counters.ts';
+import { counterFunctions, unknownCounters } from '../statements/connection-counters.ts';
 import { calledBySuspendedTriggers, namesIn, needsSuspendedTrigger } from '../statements/forwarded-triggers.ts';
 import { type FunctionReports, functionsOfStatement } from '../statements/reported-functions.ts';
 import { readRefusal, reservedNameRefusal, revealsPath } from '../statements/statement-authorizer.ts';
@@ -112,7 +112,7 @@ export class ReadConnection implements Disposable {
   #refusal: QuorateError | undefined;
   #isPreparing = false;
   /** What `changes()`, `total_changes()` and `last_insert_rowid()` return for the client of the running query. */
-  readonly #counters = { current: initialCounters };
+  readonly #counters = { current: unknownCounters };
   /** Filled by the authorizer while `#usageOf` prepares a statement. */
   #usage: UsageRecording | undefined;
   readonly #functions: ProgramFunction[] = [];
@@ -159,7 +159,7 @@ export class ReadConnection implements Disposable {
    * @throws QuorateError READ_ONLY_QUERY for statements that write; RESULT_TOO_LARGE; INTEGER_OUT_OF_RANGE; SQL_ERROR
    */
   query({ sql, parameters, exactNumbers, counters }: Statement, options: QueryOptions = {}): StatementResult {
-    this.#counters.current = counters ?? initialCounters;
+    this.#counters.current = counters ?? unknownCounters;
     return withErrorsOf(this.#db, () => {
       const prepared = this.#getOrPrepare(sql);
       prepared.readsBigInts = options.bigint === true;

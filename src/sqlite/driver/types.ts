@@ -12,7 +12,7 @@ export interface Statement {
   readonly parameters?: SqlParameters | undefined;
   /** Whether to store every `number` as REAL, even integers. Default false. */
   readonly exactNumbers?: boolean | undefined;
-  /** The counters of the client's connection. Default: as the earlier statements of the transaction have left them, starting at 0. */
+  /** The counters of the client's connection. Default: as the earlier statements of the transaction have left them; unknown until one sets them. */
   readonly counters?: ConnectionCounters | undefined;
 }
 
@@ -21,7 +21,12 @@ export interface ConnectionCounters {
   readonly changes: number;
   readonly totalChanges: number;
   readonly lastInsertRowid: bigint;
+  /** Those that a statement must not read, because the client may have set them elsewhere. Their values count from 0. Default: none. */
+  readonly unknown?: readonly CounterName[] | undefined;
 }
+
+/** The SQL function that returns a counter. */
+export type CounterName = 'changes' | 'total_changes' | 'last_insert_rowid';
 
 /** What drivers choose when they build or open SQLite, and no pragma can change. */
 export interface Dialect {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { summarizeChanges } from '../schema/readable-operations.ts';
+import { initialCounters } from '../statements/connection-counters.ts';
 import { ReplicatedPair, type Sql } from '../testing/replicated-pair.ts';
 import { membersTableSql } from './conflict-log.ts';
 
@@ -79,7 +80,12 @@ test('a statement that fires triggers first sees changes() and last_insert_rowid
   const insert = "INSERT INTO log (v) VALUES (changes() || ' ' || last_insert_rowid())";
   pair.run('INSERT INTO t (id) VALUES (7), (8), (9)', insert);
   assert.equal(pair.queryPrimary('SELECT v FROM log')[0]?.v, '3 9');
-  pair.run('DELETE FROM log', 'CREATE TABLE other (a)', 'DELETE FROM t WHERE id = 0', insert);
+  pair.run(
+    { sql: 'DELETE FROM log', counters: initialCounters },
+    'CREATE TABLE other (a)',
+    'DELETE FROM t WHERE id = 0',
+    insert,
+  );
   assert.match(String(pair.queryPrimary('SELECT v FROM log')[0]?.v), /^0 /);
 });
 

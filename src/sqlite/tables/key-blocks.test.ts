@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { initialCounters } from '../statements/connection-counters.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
 
 const multi = { kind: 'hub', slot: 3 } as const;
@@ -111,8 +112,9 @@ test('an INSERT of several rows that calls last_insert_rowid() is refused, becau
   using pair = new ReplicatedPair({ multi });
   pair.run('CREATE TABLE t (id INTEGER PRIMARY KEY, v)');
   const insert = 'INSERT INTO t (v) VALUES (last_insert_rowid())';
-  assert.throws(() => pair.run(`${insert}, (last_insert_rowid())`), { code: 'UNSUPPORTED_STATEMENT' });
-  pair.run(insert);
+  const several = { sql: `${insert}, (last_insert_rowid())`, counters: initialCounters };
+  assert.throws(() => pair.run(several), { code: 'UNSUPPORTED_STATEMENT', message: /several rows/ });
+  pair.run({ sql: insert, counters: initialCounters });
   assert.deepEqual(pair.run('SELECT count(*) FROM t').rows, [[1]]);
   pair.assertEqual();
 });

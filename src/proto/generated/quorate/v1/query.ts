@@ -75,7 +75,7 @@ export interface SqlStatement {
   named: NamedValue[];
   /** Store whole numbers of type `real` as REAL, too. */
   exactNumbers: boolean;
-  /** Those of the client's connection. Default: as the earlier statements of the transaction have left them, starting at 0. */
+  /** Those of the client's connection. Default: as the earlier statements of the transaction have left them; unknown until one sets them. */
   counters?: ConnectionCounters | undefined;
 }
 
@@ -84,6 +84,8 @@ export interface ConnectionCounters {
   changes: bigint;
   totalChanges: bigint;
   lastInsertRowid: bigint;
+  /** The functions whose values are unknown, such as "changes". A statement that reads one fails with UNSUPPORTED_STATEMENT. */
+  unknown: string[];
 }
 
 /** Acknowledgement level of one transaction; see AckSettings. */
@@ -747,7 +749,7 @@ export const SqlStatement: MessageFns<SqlStatement> = {
 };
 
 function createBaseConnectionCounters(): ConnectionCounters {
-  return { changes: 0n, totalChanges: 0n, lastInsertRowid: 0n };
+  return { changes: 0n, totalChanges: 0n, lastInsertRowid: 0n, unknown: [] };
 }
 
 export const ConnectionCounters: MessageFns<ConnectionCounters> = {
@@ -769,6 +771,9 @@ export const ConnectionCounters: MessageFns<ConnectionCounters> = {
         throw new globalThis.Error("value provided for field message.lastInsertRowid of type sint64 too large");
       }
       writer.uint32(24).sint64(message.lastInsertRowid);
+    }
+    for (const v of message.unknown) {
+      writer.uint32(34).string(v!);
     }
     return writer;
   },
@@ -810,6 +815,14 @@ export const ConnectionCounters: MessageFns<ConnectionCounters> = {
             message.lastInsertRowid = reader.sint64() as bigint;
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.unknown.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -835,6 +848,7 @@ export const ConnectionCounters: MessageFns<ConnectionCounters> = {
         : isSet(object.last_insert_rowid)
         ? BigInt(object.last_insert_rowid)
         : 0n,
+      unknown: globalThis.Array.isArray(object?.unknown) ? object.unknown.map((e: any) => globalThis.String(e)) : [],
     };
   },
 };
