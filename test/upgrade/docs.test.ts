@@ -46,8 +46,18 @@ interface Difference {
   readonly today: string;
 }
 
-/** What has to be written differently today. */
-const differences: readonly Difference[] = [
+/** What the changelog says to write differently, for the docs of every release. */
+const laterBreaks: readonly Difference[] = [
+  // A promotion would otherwise apply the mistake that the delay holds back.
+  {
+    page: 'docs/topologies.md',
+    earlier: 'update shop-late --role primary',
+    today: 'update shop-late --role primary --replication-delay 0ms',
+  },
+];
+
+/** What has to be written differently than in the first release. */
+const firstDifferences: readonly Difference[] = [
   // The words of the overview have changed. It is for people; scripts use --json.
   { page: 'docs/failover.md', earlier: "grep '2 must answer'", today: "grep 'Writes need 2 of 3'" },
   // Otherwise, whoever may change the upstream could send its password to a server of their own.
@@ -58,7 +68,7 @@ const differences: readonly Difference[] = [
   },
 ];
 
-function applyDifferences(folder: string): void {
+function applyDifferences(folder: string, differences: readonly Difference[]): void {
   for (const { page, earlier, today } of differences) {
     const file = path.join(folder, page);
     const text = readFileSync(file, 'utf8');
@@ -143,9 +153,7 @@ for (const release of releaseMissing === false ? releases : []) {
   after(() => rmSync(root, { recursive: true }));
   const folder = path.join(root, 'files');
   unpackFiles(folder, release, ['README.md', 'docs', 'examples']);
-  if (release === releases[0]) {
-    applyDifferences(folder);
-  }
+  applyDifferences(folder, release === releases[0] ? [...firstDifferences, ...laterBreaks] : laterBreaks);
 
   const pages = globSync(['README.md', 'docs/*.md'], { cwd: folder });
   for (const page of pages.filter((name) => hasOthers(folder, name, 'sh'))) {
