@@ -58,6 +58,65 @@ test('VACUUM makes the files of a primary and of its replica smaller while write
   assert.equal(await contentDigest(replica), await contentDigest(primary));
 });
 
+const script = (...statements: string[]) => statements.map((sql) => ({ sql }));
+const freeSomePages = ['INSERT INTO t VALUES (zeroblob(400000))', 'DELETE FROM t'];
+
+test('a replica follows the mode of auto-vacuum, and frees its pages with the primary', async () => {
+  using folder = new TestFolder();
+  await using primary = await Database.create(folder.context('primary'), primarySettings);
+  await using replica = await Database.create(folder.context('replica'), replicaSettings);
+  const after = async (...statements: string[]) => {
+    await primary.writer.transact(script(...statements));
+    await catchUp(primary, replica);
+    const [ofPrimary, ofReplica] = [primary, replica].map((database) => [
+      Number(pragma(database, 'auto_vacuum')),
+      Number(pragma(database, 'freelist_count')) > 0,
+    ]);
+    assert.deepEqual(ofReplica, ofPrimary);
+    return ofPrimary;
+  };
+  // The file keeps the mode although the script fails.
+  await assert.rejects(after('PRAGMA auto_vacuum = INCREMENTAL', 'CREATE TABLE'), hasCode('SQL_ERROR'));
+  assert.deepEqual(await after('CREATE TABLE t (v UNIQUE)', ...freeSomePages), [2, true]);
+  assert.deepEqual(await after('PRAGMA incremental_vacuum(10)'), [2, true]);
+  assert.deepEqual(await after('INSERT INTO t VALUES (1)', 'PRAGMA incremental_vacuum', 'DELETE FROM t'), [2, false]);
+  assert.deepEqual(await after('VACUUM'), [2, false]);
+  assert.deepEqual(await after('PRAGMA auto_vacuum = FULL', ...freeSomePages), [1, false]);
+  await assert.rejects(after('PRAGMA auto_vacuum = NONE'), { code: 'UNSUPPORTED_STATEMENT', hint: /VACUUM/ });
+  assert.deepEqual(await after('PRAGMA auto_vacuum = NONE', 'VACUUM'), [0, false]);
+  assert.equal(await contentDigest(replica), await contentDigest(primary));
+});
+
+test('a file that is rebuilt from its log gets its mode of auto-vacuum', async () => {
+  using folder = new TestFolder();
+  const context = folder.context('primary');
+  let file: string;
+  {
+    await using primary = await Database.create(context, primarySettings);
+    await primary.writer.transact(script('PRAGMA auto_vacuum = INCREMENTAL', 'CREATE TABLE t (v)'));
+    file = primary.filePath;
+  }
+  rmSync(file);
+  await using rebuilt = await Database.open(context);
+  assert.equal(Number(pragma(rebuilt, 'auto_vacuum')), 2);
+});
+
+test('PRAGMA wal_checkpoint(TRUNCATE) empties the WAL, or says that a reader prevents it', async () => {
+  using folder = new TestFolder();
+  await using primary = await open(folder.context('primary'));
+  const truncate = 'PRAGMA wal_checkpoint(TRUNCATE)';
+  const answer = async () => (await primary.writer.transact(script(truncate))).results[0]?.rows[0]?.map(Number);
+  {
+    using reader = ReadConnection.open(primary.filePath);
+    reader.pin();
+    await primary.writer.transact(script(...freeSomePages));
+    assert.equal((await answer())?.[0], 1);
+  }
+  assert.deepEqual(await answer(), [0, 0, 0]);
+  assert.equal(nodeFileSystem.fileSizeSync(`${primary.filePath}-wal`), 0);
+  await assert.rejects(primary.writer.transact(script('DELETE FROM t', truncate)), /database table is locked/);
+});
+
 test('a log with ANALYZE, VACUUM and schema changes can be applied from its beginning', async () => {
   using folder = new TestFolder();
   const context = folder.context('primary');

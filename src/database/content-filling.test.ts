@@ -42,6 +42,8 @@ test('a large SQLite file becomes the content of a new database, as if its rows 
     assert.equal(adopted.positions().tip, 1);
     assert.equal(await contentDigest(adopted), await contentDigest(imported));
     for (const database of [adopted, imported]) {
+      const { results } = await database.writer.transact([{ sql: 'PRAGMA auto_vacuum' }]);
+      assert.equal(Number(results[0]?.rows[0]?.[0]), 1);
       await database.writer.transact([
         { sql: 'UPDATE item SET price = 30' },
         { sql: "INSERT INTO item (name) VALUES ('lid')" },

@@ -84,6 +84,7 @@ export async function replayRecords(file: string, pieces: AsyncIterable<Uint8Arr
   } finally {
     applier.rollback();
   }
+  connection.followAutoVacuum();
   connection.checkpoint('truncate');
 }
 

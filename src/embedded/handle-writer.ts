@@ -21,8 +21,7 @@ export class HandleWriter implements Writer {
   transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult> {
     // The program may also have files open through a drop-in.
     processGate().awaitEarlierWrites();
-    const { pragmas } = this.#settings;
-    this.#settings.applyPragmasOf(statements);
+    const pragmas = this.#settings.takePragmasFor(statements);
     return this.#writer.transact(statements, pragmas === undefined ? options : { ...options, pragmas });
   }
 

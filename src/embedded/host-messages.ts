@@ -4,7 +4,7 @@ import type { DatabaseLimits } from '../config/interface.ts';
 import type { DataThreadStart, LogEntry } from '../database/interface.ts';
 import type { SerializedError } from '../errors/interface.ts';
 import type { ProcessExit, ReadConsistency, RoleEvent, SubscriptionRequest } from '../node/interface.ts';
-import type { Statement, StatementResult } from '../sqlite/interface.ts';
+import type { CheckpointMode, CheckpointResult, Statement, StatementResult } from '../sqlite/interface.ts';
 import type { HostOptions } from './node-options.ts';
 import type { DatabaseChange, DatabaseStatus, Health, HealthProblem, UpstreamOptions } from './types.ts';
 
@@ -101,7 +101,10 @@ export interface HostCalls {
   };
   /** See `ApplicationFiles`. */
   openFile: { readonly request: FileRequest; readonly answer: OpenedFile };
-  checkpointFile: { readonly request: { readonly name: string }; readonly answer: boolean };
+  checkpointFile: {
+    readonly request: { readonly name: string; readonly mode: CheckpointMode };
+    readonly answer: CheckpointResult | undefined;
+  };
   /** Answers with warnings, except in the process of an earlier version. */
   closeFile: {
     readonly request: { readonly name: string; readonly hasWritten: boolean };

@@ -110,7 +110,7 @@ export class NodeHost {
       detach: async ({ name }) => this.#detach(name),
       create: ({ name, template }) => (template === undefined ? this.#create(name) : this.#copy(name, template)),
       openFile: (request) => this.files.open(request),
-      checkpointFile: ({ name }) => this.files.checkpoint(name),
+      checkpointFile: (request) => this.files.checkpoint(request),
       closeFile: (request) => this.files.close(request),
       ensure: ({ name }) => this.#ensure(name),
       follow: ({ name, upstream }) => this.#follow(name, upstream),

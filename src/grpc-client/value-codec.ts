@@ -15,7 +15,7 @@ import type {
   StatementResult,
   TransactionPragmas,
 } from '../sqlite/interface.ts';
-import { counterNames } from '../sqlite/interface.ts';
+import { autoVacuumModeOf, counterNames } from '../sqlite/interface.ts';
 
 /** A result as received: integers are always bigint, so that no precision is lost. */
 export interface QueryResult {
@@ -60,20 +60,47 @@ function isPositional(parameters: SqlParameters): parameters is readonly SqlValu
 /** The fields of a request that set pragmas. */
 type WirePragmas = Pick<
   TransactionBegin,
-  'foreignKeysOff' | 'legacyAlterTable' | 'deferForeignKeys' | 'doubleQuotedStringsOff'
+  'foreignKeysOff' | 'legacyAlterTable' | 'deferForeignKeys' | 'doubleQuotedStringsOff' | 'furtherPragmas'
 >;
 
 export function toWirePragmas(pragmas: TransactionPragmas = {}): WirePragmas {
   const { foreignKeys = true, legacyAlterTable = false, deferForeignKeys = false } = pragmas;
   const doubleQuotedStringsOff = pragmas.doubleQuotedStrings === false || undefined;
-  return { foreignKeysOff: !foreignKeys, legacyAlterTable, deferForeignKeys, doubleQuotedStringsOff };
+  return {
+    foreignKeysOff: !foreignKeys,
+    legacyAlterTable,
+    deferForeignKeys,
+    doubleQuotedStringsOff,
+    furtherPragmas: toFurtherPragmas(pragmas),
+  };
+}
+
+function toFurtherPragmas(pragmas: TransactionPragmas): WirePragmas['furtherPragmas'] {
+  const { trustedSchema, maxPageCount, journalSizeLimit, autoVacuum } = pragmas;
+  const isDefault = (trustedSchema ?? maxPageCount ?? journalSizeLimit ?? autoVacuum) === undefined;
+  return isDefault ? undefined : { trustedSchema, maxPageCount, journalSizeLimit, autoVacuum };
+}
+
+function fromFurtherPragmas(wire: WirePragmas['furtherPragmas']): TransactionPragmas {
+  const { trustedSchema, maxPageCount, journalSizeLimit, autoVacuum } = wire ?? {};
+  const mode = autoVacuum === undefined ? undefined : autoVacuumModeOf(String(autoVacuum));
+  // SQLite ignores a limit of 0 pages.
+  return wire === undefined
+    ? {}
+    : { trustedSchema, maxPageCount: maxPageCount || undefined, journalSizeLimit, autoVacuum: mode };
 }
 
 /** Returns undefined if all pragmas have their defaults. */
 export function fromWirePragmas(wire: WirePragmas): TransactionPragmas | undefined {
   const { foreignKeysOff, legacyAlterTable, deferForeignKeys, doubleQuotedStringsOff } = wire;
-  return foreignKeysOff || legacyAlterTable || deferForeignKeys || doubleQuotedStringsOff
-    ? { foreignKeys: !foreignKeysOff, legacyAlterTable, deferForeignKeys, doubleQuotedStrings: !doubleQuotedStringsOff }
+  return foreignKeysOff || legacyAlterTable || deferForeignKeys || doubleQuotedStringsOff || wire.furtherPragmas
+    ? {
+        foreignKeys: !foreignKeysOff,
+        legacyAlterTable,
+        deferForeignKeys,
+        doubleQuotedStrings: !doubleQuotedStringsOff,
+        ...fromFurtherPragmas(wire.furtherPragmas),
+      }
     : undefined;
 }
 
@@ -101,20 +128,21 @@ function fromWireCounters(wire: WireCounters | undefined): Pick<Statement, 'coun
 
 /** Encodes a statement with its parameters for an ExecuteRequest. */
 export function toWireStatement(statement: Statement): SqlStatement {
-  const { sql, parameters = [], exactNumbers = false } = statement;
+  const { sql, parameters = [], exactNumbers = false, distrustsSchema } = statement;
   const counters = toWireCounters(statement.counters);
   const wire = (value: SqlValue) => toWireValue(value, exactNumbers);
   if (isPositional(parameters)) {
-    return { sql, positional: parameters.map(wire), named: [], exactNumbers, counters };
+    return { sql, positional: parameters.map(wire), named: [], exactNumbers, counters, distrustsSchema };
   }
   const named = Object.entries(parameters).map(([name, value]): NamedValue => ({ name, value: wire(value) }));
-  return { sql, positional: [], named, exactNumbers, counters };
+  return { sql, positional: [], named, exactNumbers, counters, distrustsSchema };
 }
 
 /** @throws QuorateError INVALID_ARGUMENT for a statement with both positional and named parameters */
 export function fromWireStatement(statement: SqlStatement): Statement {
   const { sql, positional, named, exactNumbers } = statement;
-  const plain = { sql, ...fromWireCounters(statement.counters) };
+  const trust = statement.distrustsSchema === true ? { distrustsSchema: true } : {};
+  const plain = { sql, ...fromWireCounters(statement.counters), ...trust };
   if (named.length === 0) {
     return positional.length === 0 ? plain : { ...plain, parameters: positional.map(fromWireValue), exactNumbers };
   }

@@ -18,7 +18,7 @@ export function parsePragma(sql: string): PragmaCall | undefined {
     return undefined;
   }
   const hasArgument = tokens[at + 1]?.text === '=' || tokens[at + 1]?.text === '(';
-  const words = tokens.slice(at + 2).filter((token) => token.text !== ')');
+  const words = tokens.slice(at + 2).filter(({ text }) => text !== ')' && text !== ';' && text !== '+');
   const isQuoted = (token: Token) => token.kind === 'string' || token.kind === 'quoted';
   const argument = words.map((token) =>
     isQuoted(token) ? identifierOf(sql, token) : sql.slice(token.start, token.end),
@@ -32,7 +32,8 @@ export function pragmaOf(sql: string): PragmaCall | undefined {
   return startsWithKeyword(sql, 'PRAGMA') ? parsePragma(sql) : undefined;
 }
 
-/** Whether SQLite interprets the argument of a pragma as "on". */
+/** Whether SQLite interprets the argument of a pragma as "on". Of a number, it keeps only the lowest byte of the leading integer. */
 export function isPragmaValueOn(argument: string): boolean {
-  return /^(on|yes|true)$/i.test(argument) || (/^\d+$/.test(argument) && Number(argument) !== 0);
+  const number = Number(/^(0x[\da-f]+|\d+)/i.exec(argument)?.[0] ?? 0);
+  return /^(on|yes|true)$/i.test(argument) || (number < 2 ** 31 && number % 256 !== 0);
 }

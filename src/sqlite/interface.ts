@@ -69,6 +69,7 @@ export { rowBytes } from './driver/sqlite-statement.ts';
 export { createScratchFolder, environmentWithTemporaryFolder, offerTemporaryFolder } from './driver/temporary-files.ts';
 export type {
   AppliedPosition,
+  AutoVacuumMode,
   CapturedTransaction,
   ConnectionCounters,
   Dialect,
@@ -108,6 +109,7 @@ export {
   repairMarker,
   termStartOperations,
 } from './encoding/operation-format.ts';
+export { autoVacuumModeOf, vacuumMarker } from './files/auto-vacuum.ts';
 export { isCompaction } from './files/compaction.ts';
 export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
 export {
@@ -115,6 +117,7 @@ export {
   contentSizeSql,
   createPrivateFile,
   holdWalOpen,
+  lockFile,
   requireNodeFeatures,
 } from './files/database-file.ts';
 export { isLockedByOthers, moveDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
@@ -149,6 +152,7 @@ export { DumpDetector, needsLocalLoad } from './import/dump-statements.ts';
 export {
   type AdoptedFile,
   adoptFile,
+  autoVacuumModeOfFile,
   type ImportedChunk,
   type ImportOptions,
   type ImportProgress,
@@ -253,7 +257,14 @@ export {
   FrozenFile,
 } from './snapshots/snapshot.ts';
 export { withLikeSkippingBlobs } from './sql/like-without-blobs.ts';
-export { ConnectionSettings, enforcesForeignKeys, isClientScopedPragma } from './sql/pragmas.ts';
+export {
+  ConnectionSettings,
+  checkpointAnswerSql,
+  checkpointModeOf,
+  enforcesForeignKeys,
+  isClientScopedPragma,
+  isFileMaintenance,
+} from './sql/pragmas.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';
 export { sqlWithoutValues } from './sql/sql-without-values.ts';
 export {

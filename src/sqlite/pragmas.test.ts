@@ -3,7 +3,20 @@ import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { ReadConnection } from './connections/read-connection.ts';
+import { pragmaRules } from './sql/pragmas.ts';
 import { ReplicatedPair } from './testing/replicated-pair.ts';
+
+test('every pragma of SQLite has a rule', () => {
+  using db = new DatabaseSync(':memory:');
+  const names = db
+    .prepare('PRAGMA pragma_list')
+    .all()
+    .map(({ name }) => String(name));
+  assert.deepEqual(
+    names.filter((name) => !pragmaRules.has(name)),
+    [],
+  );
+});
 
 const legacySchema = [
   'CREATE TABLE parent (id INTEGER PRIMARY KEY, up REFERENCES parent (id))',
@@ -56,11 +69,10 @@ const onConnect = [
   'PRAGMA mmap_size = 134217728',
   'PRAGMA journal_size_limit = 67108864',
   'PRAGMA wal_autocheckpoint = 1000',
-  'PRAGMA wal_checkpoint(TRUNCATE)',
   'PRAGMA locking_mode = NORMAL',
   'PRAGMA page_size = 4096',
-  'PRAGMA auto_vacuum = INCREMENTAL',
-  'PRAGMA incremental_vacuum',
+  'PRAGMA auto_vacuum = NONE',
+  'PRAGMA max_page_count = 2147483646',
   'PRAGMA encoding = "UTF-8"',
   'PRAGMA foreign_keys = ON',
   'PRAGMA foreign_keys = 1',
@@ -72,12 +84,14 @@ const onConnect = [
   'PRAGMA legacy_alter_table = OFF',
   'PRAGMA query_only = 0',
   'PRAGMA read_uncommitted = true',
-  'PRAGMA trusted_schema = OFF',
+  'PRAGMA trusted_schema = ON',
   'PRAGMA cell_size_check = ON',
   'PRAGMA automatic_index = OFF',
   'PRAGMA analysis_limit = 400',
   'PRAGMA threads = 4',
   'PRAGMA soft_heap_limit = 0',
+  'PRAGMA hard_heap_limit = 0',
+  'PRAGMA secure_delete = OFF',
   'PRAGMA shrink_memory',
   'PRAGMA foreign_key_check',
   'PRAGMA data_version',
@@ -101,6 +115,22 @@ test('pragmas that applications set when they connect are accepted on every conn
   }
   assert.deepEqual(settings(), before);
   assert.deepEqual(reader.query({ sql: 'PRAGMA journal_mode = DELETE' }).rows, [['wal']]);
+});
+
+test('the limits and the distrust of one client do not hold for the next one', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE t (a)', "CREATE VIEW columns AS SELECT name FROM pragma_table_info('t')");
+  const insert = 'INSERT INTO t VALUES (zeroblob(100000))';
+  const copy = 'INSERT INTO t SELECT name FROM columns';
+  assert.throws(() => pair.run('PRAGMA max_page_count = 20', insert), {
+    code: 'DATABASE_FULL',
+    hint: /max_page_count/,
+  });
+  pair.run(insert);
+  assert.throws(() => pair.run('PRAGMA trusted_schema = OFF', copy), /unsafe use of virtual table/);
+  pair.run(copy);
+  pair.run('PRAGMA trusted_schema = OFF', 'PRAGMA max_page_count = 1', 'UPDATE t SET a = 1');
+  pair.assertEqual();
 });
 
 test('a pragma of one client never holds for the next one, however it was sent', () => {

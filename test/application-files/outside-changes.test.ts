@@ -275,7 +275,7 @@ test('after a kill, the WAL is not applied to an edited copy of its file', async
   }
 });
 
-test('VACUUM does not turn auto-vacuum on, with which a takeover would have to convert the file', (t) => {
+test('VACUUM does not turn auto-vacuum on by itself', (t) => {
   const file = new Workplace(t).file();
   use(file, `${insert('a')}; VACUUM`);
   using db = new DatabaseSync(file);

@@ -11,7 +11,7 @@ const skip = process.platform !== 'linux' && 'only Linux lists the users of a fi
 test('a read-only open leaves the file of another program as it is, also with a backup', async (t) => {
   const place = new Workplace(t);
   const file = place.file('data/app.db');
-  usePlain(file, `PRAGMA auto_vacuum = FULL; ${insert('a')}`);
+  usePlain(file, `PRAGMA page_size = 1024; ${insert('a')}`);
   const before = fs.readFileSync(file);
   const read = `console.log(new Database('data/app.db', { readonly: true }).prepare("${selectNotes}").pluck().get())`;
   const { stdout, stderr } = await place.run(read, { env: { QUORATE_BACKUP_TO: place.backupUrl } });
@@ -47,7 +47,7 @@ for (const mode of ['WAL', 'DELETE']) {
     t.mock.method(process, 'emitWarning', () => {});
     const place = new Workplace(t);
     const owner = new DatabaseSync(place.file());
-    owner.exec(`PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = ${mode}; ${insert('a')}`);
+    owner.exec(`PRAGMA page_size = 1024; PRAGMA journal_mode = ${mode}; ${insert('a')}`);
     assert.match((await place.run("new Database('app.db')")).stderr, new RegExp(`process ${process.pid} has it open`));
     new Database(place.file(), { readonly: true }).close();
     owner.exec(insert('b'));
@@ -70,7 +70,7 @@ test('a restore does not move a file that another program has open', { skip }, a
   assert.deepEqual([usePlain(file), use(file)], ['x,y', 'a']);
 });
 
-const convertible = `PRAGMA auto_vacuum = FULL; ${insert('a')}`;
+const convertible = `PRAGMA page_size = 1024; ${insert('a')}`;
 
 /** Files whose writes will not reach the inode that a reader has opened. */
 const movingFiles: Record<string, (place: Workplace) => void> = {

@@ -373,7 +373,7 @@ const ofStatements: readonly AllowedDifference[] = [
     id: 'refused-pragmas',
     paths: replicated,
     subject:
-      'the pragmas `recursive_triggers`, `case_sensitive_like`, `ignore_check_constraints`, `secure_delete` and `writable_schema`',
+      'the pragmas `recursive_triggers`, `case_sensitive_like`, `ignore_check_constraints`, `secure_delete`, `writable_schema`, `reverse_unordered_selects`, `encoding` and `hard_heap_limit`',
     here: 'are refused, except with their default value',
     examples: [
       'recursive_triggers',
@@ -381,6 +381,7 @@ const ofStatements: readonly AllowedDifference[] = [
       'ignore_check_constraints',
       'secure_delete',
       'writable_schema',
+      'reverse_unordered_selects',
     ].map((name) => program(`PRAGMA ${name} = ON`)),
   },
   {
@@ -400,7 +401,7 @@ const ofStatements: readonly AllowedDifference[] = [
   {
     id: 'storage-pragmas',
     paths: replicated,
-    subject: '`journal_mode`, `synchronous` and other pragmas for storage',
+    subject: '`journal_mode`, `synchronous`, `page_size`, `cache_size` and other pragmas for speed',
     here: 'do not change how the file is stored; the log makes each write durable',
     examples: [program('PRAGMA synchronous = EXTRA', { kind: 'get', on: 0, sql: 'PRAGMA synchronous' })],
   },

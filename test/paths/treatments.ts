@@ -86,6 +86,9 @@ export const quorateErrorCodes: Treatment = (step, { next }) =>
     if (code.startsWith('SQLITE_CONSTRAINT')) {
       return { ...outcome, code: `CONSTRAINT_VIOLATION ${code}` };
     }
+    if (code === 'SQLITE_FULL') {
+      return { ...outcome, code: 'DATABASE_FULL' };
+    }
     if (code.startsWith('SQLITE_BUSY')) {
       return { ...outcome, code: 'DATABASE_LOCKED', message: anything };
     }

@@ -114,7 +114,12 @@ export class ShellSession implements ScriptConnection<Rows>, Disposable {
     if (kind === 'schema') {
       this.#names = undefined;
     }
-    this.#settings.warnIfIgnored(pragmaOf(sql));
+    const pragma = pragmaOf(sql);
+    this.#settings.warnIfIgnored(pragma);
+    if (pragma?.name === 'auto_vacuum') {
+      // A later VACUUM needs the mode, and the server may apply it at once.
+      this.#settings.set(pragma, { inTransaction: false });
+    }
     const setting = kind === 'pragma' ? readStatements(sql)[0]?.clientScopedPragma : undefined;
     const inTransaction = this.transaction.state !== 'none';
     if (setting !== undefined) {

@@ -1,5 +1,5 @@
 import { fileState } from '../../runtime/interface.ts';
-import { removeWal } from '../../sqlite/interface.ts';
+import { type CheckpointMode, type CheckpointResult, removeWal } from '../../sqlite/interface.ts';
 import type { DatabaseComponents } from '../database-gauges.ts';
 import { hasRecordedState, isUntouched, readRecord } from './checkpoint-record.ts';
 
@@ -35,11 +35,13 @@ export class FileControl {
     await this.#components.client().call('checkFile');
   }
 
-  /** Moves the commits from the WAL into the file. Returns false if a reader or an open transaction prevents that. */
-  async checkpoint(): Promise<boolean> {
+  /** Moves the commits from the WAL into the file. It is incomplete if a reader or an open transaction prevents that. */
+  async checkpoint(mode: CheckpointMode): Promise<CheckpointResult> {
     const { snapshots, client } = this.#components;
     await snapshots.awaitCopies({ onlySmall: true });
-    return this.isReleased || (await client().call('checkpoint')) !== undefined;
+    return this.isReleased
+      ? { complete: true, walPages: 0, checkpointedPages: 0 }
+      : await client().call('checkpointForClient', mode);
   }
 
   /**

@@ -171,7 +171,7 @@ export class DeferredTransaction implements ClientTransaction {
   async #read(statement: Statement, { bigint }: ResultFormat): Promise<StatementResult> {
     this.#snapshot ??= await this.#options.pin();
     return await this.#readSnapshot((snapshot) => {
-      const query = () => snapshot.query(statement, { bigint });
+      const query = () => snapshot.query(this.#settings.forSharedReader(statement), { bigint });
       // A read that depends only on the connection or the time, such as `SELECT random()`, is not repeated for validation.
       return readsContent(statement.sql) ? this.#readHistory.add({ statement, bigint }, query) : query();
     });

@@ -9,15 +9,17 @@ import { asQuorateError, QuorateError, rethrowIfFatal } from '../../errors/inter
 import type { LogPosition, TransactionLog } from '../../log/interface.ts';
 import type { Timer, Timers } from '../../runtime/interface.ts';
 import {
+  type AutoVacuumMode,
+  autoVacuumModeOfFile,
   type CapturedTransaction,
   enforcesForeignKeys,
   importDatabase,
-  isCompaction,
   noFunctions,
   type PrimaryConnection,
   type ProgramFunction,
   type Statement,
   type StatementResult,
+  vacuumMarker,
   validateIdempotencyKey,
 } from '../../sqlite/interface.ts';
 import { Lease, leaseLost } from '../leadership/terms.ts';
@@ -40,6 +42,7 @@ import type { PendingCall, WriterRole, WriterServices } from '../writer/writer-r
 import { AckMonitor } from './ack-monitor.ts';
 import { defaultAckSettings, maxAckRuleAfter, queuedAckRuleAfter } from './acks.ts';
 import { startTerm } from './empty-records.ts';
+import { type MaintenancePlan, needsMaintenance, planMaintenance, withCheckpointsDone } from './file-maintenance.ts';
 import { EndReasons, InteractiveSession } from './interactive-session.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
 import { PrimaryPipeline } from './primary-pipeline.ts';
@@ -202,7 +205,7 @@ export class PrimaryRole implements WriterRole {
           const pending = this.#createPending(timedCall, { statements, bigint, user }, extras);
           pending.request = id;
           pending.lockDeadlineMs = lockDeadlineMs;
-          const kind = isCompaction(pending.statements) ? 'compact' : 'transact';
+          const kind = needsMaintenance(pending.statements) ? 'compact' : 'transact';
           this.#enqueue({ kind, pending, sinceMs: pending.sinceMs });
         });
       }
@@ -374,6 +377,9 @@ export class PrimaryRole implements WriterRole {
           this.#queue.shift();
           break;
         case 'import':
+          if (this.#adoptAutoVacuum(connection, first.spec)) {
+            break;
+          }
           this.#queue.shift();
           this.#runningImport = new ImportRun(connection, first.spec, first.call, {
             maxTransactionBytes: this.#services.start.limits.maxTransactionBytes,
@@ -384,7 +390,7 @@ export class PrimaryRole implements WriterRole {
           break;
         case 'compact':
           this.#queue.shift();
-          this.#compact(connection, first.pending);
+          this.#maintainFile(connection, first.pending);
           break;
       }
     } catch (error) {
@@ -394,17 +400,65 @@ export class PrimaryRole implements WriterRole {
     }
   }
 
-  /** Compacts the file here, then on the replicas through the log. */
-  #compact(connection: PrimaryConnection, pending: PendingTransaction): void {
+  /** Checkpoints or compacts the file, and then runs the statements. Replicas repeat a compaction when they read the log. */
+  #maintainFile(connection: PrimaryConnection, request: PendingTransaction): void {
+    let pending: PendingTransaction;
+    let plan: MaintenancePlan;
+    try {
+      plan = planMaintenance(connection, request);
+      pending = { ...request, statements: withCheckpointsDone(request.statements, this.#services.checkpoint) };
+      if (plan.kind !== 'none') {
+        this.#compact(connection, request, plan.autoVacuum);
+      }
+    } catch (error) {
+      return request.fail(asQuorateError(error));
+    }
+    if (plan.kind === 'vacuum') {
+      return this.#logVacuum(pending);
+    }
+    this.#queue.putBack([pending]);
+    if (plan.kind === 'new-mode') {
+      this.#logAutoVacuum(connection, plan.autoVacuum);
+    }
+  }
+
+  /** Gives a new database the mode of the file that it is about to import. Returns whether that has begun a commit. */
+  #adoptAutoVacuum(connection: PrimaryConnection, { sourcePath }: ImportSpec): boolean {
+    let mode: AutoVacuumMode;
+    try {
+      mode = autoVacuumModeOfFile(sourcePath);
+    } catch {
+      // The import reports what is wrong with the file.
+      return false;
+    }
+    if (mode === 0 || connection.autoVacuumChange(mode) !== 'rebuild') {
+      return false;
+    }
+    this.#compact(connection, {}, mode);
+    this.#logAutoVacuum(connection, mode);
+    return true;
+  }
+
+  /** The mode has a record of its own, because the file keeps it even if the request then fails. */
+  #logAutoVacuum(connection: PrimaryConnection, mode: AutoVacuumMode): void {
+    connection.begin();
+    const reply = { acks: this.#acks.rule(undefined), succeed: () => {}, fail: () => {} };
+    this.#pipeline.commitAlone(connection.markerRecord(vacuumMarker('mode', mode)), reply);
+  }
+
+  #compact(
+    connection: PrimaryConnection,
+    { request = 0 }: Pick<PendingTransaction, 'request'>,
+    autoVacuum?: AutoVacuumMode,
+  ): void {
     const { clock } = this.#services.runtime;
     const sinceMs = clock.monotonicMs();
     this.#pipeline.running.resetProgress();
-    try {
-      this.#pipeline.running.run(pending.request ?? 0, () => compact(connection, this.#services));
-      this.#pipeline.addWorkTime(clock.monotonicMs() - sinceMs);
-    } catch (error) {
-      return pending.fail(asQuorateError(error));
-    }
+    this.#pipeline.running.run(request, () => compact(connection, this.#services, autoVacuum));
+    this.#pipeline.addWorkTime(clock.monotonicMs() - sinceMs);
+  }
+
+  #logVacuum(pending: PendingTransaction): void {
     const batch = [pending];
     try {
       this.#pipeline.runBatch(() => batch.shift());

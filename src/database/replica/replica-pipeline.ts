@@ -7,7 +7,7 @@ import {
 } from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, type TransactionLog, verifyBatch } from '../../log/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
-import { chunkOf, endsTransaction, type ReplicaConnection } from '../../sqlite/interface.ts';
+import { type AutoVacuumMode, chunkOf, endsTransaction, type ReplicaConnection } from '../../sqlite/interface.ts';
 import type { AwaitedAcks } from '../types.ts';
 import { applyRecords, transactionsOf } from '../writer/recovery.ts';
 import type { ReplicaTraces, TracedArrival } from '../writer/write-trace.ts';
@@ -25,7 +25,7 @@ interface ReplicaPipelineOptions extends WriterServices {
   readonly appliesOnlyOnRefresh: boolean;
   readonly traces: ReplicaTraces;
   /** Called after the primary was compacted. */
-  readonly onCompacted: () => void;
+  readonly onCompacted: (autoVacuum?: AutoVacuumMode) => void;
 }
 
 /** Records that were received from the upstream and are not logged yet. */
@@ -217,6 +217,7 @@ export class ReplicaPipeline {
       const last = this.#apply(records());
       this.#incompleteAtTxId = stop.isAtEnd === true && last?.txId !== commit ? commit : undefined;
       if (last !== undefined) {
+        this.#followAutoVacuum();
         positions.publishApplied(last, connection);
         positions.set('appliedBytes', log.recordBytesAt(last.txId));
         this.#unapplied = this.#newUnappliedRecords();
@@ -352,6 +353,7 @@ export class ReplicaPipeline {
       if (last !== undefined) {
         positions.timings.observeMs('apply', sinceMs, clock.monotonicMs());
         traces.recordApplied(slice, sinceMs);
+        this.#followAutoVacuum();
         positions.publishApplied(last, connection);
       }
       positions.set(
@@ -365,6 +367,14 @@ export class ReplicaPipeline {
         this.#options.onCompacted();
       }
     });
+  }
+
+  /** Call this before the position is published, so that a client of this replica reads the mode that it has just set. */
+  #followAutoVacuum(): void {
+    const mode = this.#options.connection.consumeAutoVacuumRequest();
+    if (mode !== undefined) {
+      this.#options.onCompacted(mode);
+    }
   }
 
   #assertApplicable(slice: readonly LogRecord[]): void {

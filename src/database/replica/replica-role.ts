@@ -2,7 +2,7 @@ import path from 'node:path';
 import { asQuorateError, assertInvariant, FatalError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
 import { type Clock, type FileSystem, Schedule } from '../../runtime/interface.ts';
-import { type LogRetentionNeeds, ReplicaConnection } from '../../sqlite/interface.ts';
+import { type AutoVacuumMode, type LogRetentionNeeds, ReplicaConnection } from '../../sqlite/interface.ts';
 import { staleTerm } from '../leadership/terms.ts';
 import type {
   LogEnds,
@@ -121,16 +121,16 @@ export class ReplicaRole implements WriterRole {
       appliesOnlyOnRefresh: this.#appliesOnlyOnRefresh,
       tolerance: this.#tolerance,
       traces: this.#traces,
-      onCompacted: () => this.#compact(),
+      onCompacted: (autoVacuum) => this.#compact(autoVacuum),
     });
     this.#services.wake();
   }
 
   /** Repeats a VACUUM of the primary. If it fails, the content is still the same. */
-  #compact(): void {
+  #compact(autoVacuum: AutoVacuumMode | undefined): void {
     const { runtime, start } = this.#services;
     try {
-      compact(this.#connection, this.#services);
+      compact(this.#connection, this.#services, autoVacuum);
     } catch (error) {
       const { message } = asQuorateError(error);
       runtime.logger.warn({ database: start.name, error: message }, 'cannot compact the database file');

@@ -10,6 +10,7 @@ import type { VisibleHistory } from '../../position/interface.ts';
 import type { FileHandle, FileSystem } from '../../runtime/interface.ts';
 import {
   type AppliedPosition,
+  type AutoVacuumMode,
   endsTransaction,
   PrimaryConnection,
   type PrimaryOptions,
@@ -145,6 +146,7 @@ function replayWholeLog(file: string, log: TransactionLog, limits: ApplyLimits):
     do {
       last = applyRecords(connection, nextSlice(records, limits));
     } while (last !== undefined);
+    connection.followAutoVacuum();
   } finally {
     connection.close();
   }
@@ -246,7 +248,8 @@ interface CompactionServices extends Pick<WriterServices, 'runtime' | 'file'> {
 export function compact(
   connection: PrimaryConnection | ReplicaConnection,
   { runtime, start, file }: CompactionServices,
+  autoVacuum?: AutoVacuumMode,
 ): void {
   requireFreeBytes(runtime.files, path.dirname(file()), 2 * connection.contentBytes, start.limits.minFreeBytes);
-  connection.compact();
+  connection.compact(autoVacuum);
 }

@@ -3,6 +3,7 @@
  * the WAL from being reset, and `WalFlush` syncs it in the background.
  */
 import type { FileSystem } from '../../runtime/interface.ts';
+import type { CheckpointMode, CheckpointResult } from '../../sqlite/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
 import type { DatabaseComponents } from '../database-gauges.ts';
 import { rewriteAndSyncWal } from './recovery.ts';
@@ -23,6 +24,7 @@ export class WalCheckpoints {
   #isSuspended = false;
   /** The end of the log when the length of the WAL was last checked. */
   #logEndAtLastCheck = neverChecked;
+  #checksEachCommit = false;
   /** Whether the last attempt has failed, which is logged once. */
   #isFailing = false;
 
@@ -53,7 +55,8 @@ export class WalCheckpoints {
   checkpointIfDue(): void {
     const { positions } = this.#services;
     const logEnd = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
-    const isDue = Math.abs(logEnd.txId - this.#logEndAtLastCheck.txId) >= transactionsBetweenLengthChecks;
+    const interval = this.#checksEachCommit ? 1 : transactionsBetweenLengthChecks;
+    const isDue = Math.abs(logEnd.txId - this.#logEndAtLastCheck.txId) >= interval;
     const connection =
       isDue || logEnd.bytes - this.#logEndAtLastCheck.bytes >= bytesBetweenLengthChecks
         ? this.#role()?.idleConnection
@@ -64,8 +67,24 @@ export class WalCheckpoints {
     this.#logEndAtLastCheck = logEnd;
     this.#checkpointIf(() => {
       positions.set('fileBytes', connection.sizeBytes);
-      return connection.hasLongWal;
+      const { hasLongWal, isWalLimited } = connection;
+      // Like SQLite, this tries again after each commit, so that a limited WAL shrinks as soon as its readers are gone.
+      this.#checksEachCommit = hasLongWal && isWalLimited;
+      return hasLongWal;
     });
+  }
+
+  /** Runs `PRAGMA wal_checkpoint` for a client. It is incomplete during a transaction or a snapshot. @throws QuorateError IO_ERROR, DISK_FULL */
+  checkpointForClient(mode: CheckpointMode): CheckpointResult {
+    const connection = this.#role()?.idleConnection;
+    if (connection === undefined) {
+      return { complete: false, walPages: -1, checkpointedPages: -1 };
+    }
+    const complete = mode === 'noop' || this.checkpoint() !== undefined;
+    // The file has all pages and its record is written, so resetting the WAL destroys no evidence of another program's writes.
+    return complete && (mode === 'restart' || mode === 'truncate')
+      ? connection.resetWal(mode)
+      : { ...connection.checkpoint('noop'), complete };
   }
 
   /** Repairs a torn WAL. Call this before the connection is closed, because SQLite may then checkpoint by itself. */

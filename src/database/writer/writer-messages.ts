@@ -9,6 +9,8 @@ import type { QuorateError, SerializedError } from '../../errors/interface.ts';
 import type { LogPosition, SizedSegment } from '../../log/interface.ts';
 import type {
   AppliedPosition,
+  CheckpointMode,
+  CheckpointResult,
   ConnectionCounters,
   MergedTransaction,
   ProgramFunction,
@@ -111,6 +113,8 @@ export interface WriterCalls {
   resumeCheckpoints(): void;
   /** Checkpoints the WAL. Answers with the last transaction in the database file; undefined if that is impossible now. */
   checkpoint(): number | undefined;
+  /** Runs `PRAGMA wal_checkpoint`. */
+  checkpointForClient(mode: CheckpointMode): CheckpointResult;
   /** For an application file; see `FileControl`. */
   checkFile(): void;
   releaseFile(options: { readonly isFinal: boolean }): CloseOutcome;

@@ -12,7 +12,7 @@ export type QueuedRequest = {
   readonly sinceMs: number;
 } & (
   | { readonly kind: 'transact'; readonly pending: PendingTransaction }
-  /** A transaction that contains only a VACUUM. */
+  /** A transaction with work on the file that SQLite does only outside transactions; see `file-maintenance.ts`. */
   | { readonly kind: 'compact'; readonly pending: PendingTransaction }
   | {
       readonly kind: 'begin';

@@ -6,6 +6,8 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type {
+  CheckpointMode,
+  CheckpointResult,
   LogRetentionNeeds,
   ProgramFunction,
   ReplicaCapabilities,
@@ -41,6 +43,8 @@ export interface WriterServices {
   readonly wake: () => void;
   /** Call this before an idle connection is closed, because SQLite may then checkpoint a WAL that must be repaired first. */
   readonly beforeClose: () => void;
+  /** Runs a client's `PRAGMA wal_checkpoint`. */
+  readonly checkpoint: (mode: CheckpointMode) => CheckpointResult;
   readonly outbox: WriterOutbox;
   /** Replicas with a socket to the writer's own thread. */
   readonly directReplicas: Pick<DirectReplicas, 'durableTxId'>;

@@ -50,6 +50,10 @@ export class ConnectionPragmas {
     }
   }
 
+  get trustsSchema(): boolean {
+    return this.ofTransactions.trustsSchema;
+  }
+
   valueOf(name: string): bigint {
     if (name === 'query_only') {
       return BigInt(this.#isQueryOnly);

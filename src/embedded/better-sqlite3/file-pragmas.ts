@@ -1,4 +1,13 @@
-import { type PragmaCall, quoteString, sqlError } from '../../sqlite/interface.ts';
+import {
+  type CheckpointMode,
+  type CheckpointResult,
+  checkpointAnswerSql,
+  checkpointModeOf,
+  type PragmaCall,
+  quoteString,
+  sqlError,
+} from '../../sqlite/interface.ts';
+import type { ExclusiveLock } from './exclusive-lock.ts';
 import type { JournalMode } from './journal-mode.ts';
 
 /** SQLite takes the first mode whose name begins with the argument. */
@@ -11,7 +20,7 @@ const lockedCode = 6;
 const names: ReadonlySet<string> = new Set([
   'database_list',
   'journal_mode',
-  'journal_size_limit',
+  'locking_mode',
   'synchronous',
   'wal_autocheckpoint',
   'wal_checkpoint',
@@ -24,8 +33,8 @@ interface FilePragmasOptions {
   readonly file: string;
   readonly isReadOnly: boolean;
   readonly journalMode: () => JournalMode;
-  /** Returns whether the file has all commits afterwards. */
-  readonly checkpoint: () => boolean;
+  readonly checkpoint: (mode: CheckpointMode) => CheckpointResult;
+  readonly lock: ExclusiveLock;
 }
 
 /** Answers one connection's pragmas about its file as SQLite would, had Quorate not put the file in WAL mode. */
@@ -49,7 +58,9 @@ export class FilePragmas {
       case 'journal_mode':
         return `SELECT '${this.#runJournalMode(pragma, stage)}' AS journal_mode`;
       case 'wal_checkpoint':
-        return this.#runCheckpoint(stage);
+        return this.#runCheckpoint(pragma, stage);
+      case 'locking_mode':
+        return `SELECT '${this.#runLockingMode(pragma)}' AS locking_mode`;
       case 'database_list':
         return `SELECT 0 AS seq, 'main' AS name, ${quoteString(this.#options.file)} AS file`;
       default:
@@ -77,7 +88,7 @@ export class FilePragmas {
     if (!isWal) {
       this.#rollbackModes[target] = wanted;
       if (stage === 'none' && !isReadOnly) {
-        checkpoint();
+        checkpoint('passive');
       }
     }
     return wanted;
@@ -90,13 +101,27 @@ export class FilePragmas {
     this.#options.journalMode().choose({ isWal });
   }
 
-  #runCheckpoint(stage: TransactionStage): string {
+  /** No other connection can use the temp schema, so its mode never changes. */
+  #runLockingMode({ schema, argument }: PragmaCall): string {
+    if (schema === 'temp') {
+      return 'exclusive';
+    }
+    const { lock } = this.#options;
+    if (argument !== null) {
+      lock.choose(argument.toLowerCase());
+    }
+    return lock.mode;
+  }
+
+  #runCheckpoint(pragma: PragmaCall, stage: TransactionStage): string | undefined {
+    if (pragma.schema === 'temp') {
+      return undefined;
+    }
     const { journalMode, checkpoint } = this.#options;
     if (stage === 'locked' || stage === 'written') {
       throw sqlError('database table is locked', lockedCode);
     }
-    const busy = checkpoint() ? 0 : 1;
-    const frames = journalMode().refresh() ? 0 : -1;
-    return `SELECT ${busy} AS busy, ${frames} AS log, ${frames} AS checkpointed`;
+    const result = checkpoint(checkpointModeOf(pragma));
+    return checkpointAnswerSql(journalMode().refresh() ? result : { ...result, walPages: -1, checkpointedPages: -1 });
   }
 }

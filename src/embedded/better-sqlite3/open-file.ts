@@ -1,13 +1,19 @@
 import process from 'node:process';
 import { contentPath, OutputGate, SharedPositions } from '../../database/interface.ts';
 import { type Clock, warn, warnOnce } from '../../runtime/interface.ts';
-import { ConnectionSettings, type Dialect } from '../../sqlite/interface.ts';
+import {
+  type CheckpointMode,
+  type CheckpointResult,
+  ConnectionSettings,
+  type Dialect,
+} from '../../sqlite/interface.ts';
 import type { BlockingNode } from '../blocking-host.ts';
 import { AdoptedFile } from '../files/adopted-file.ts';
 import type { FileRequest, OpenedFile } from '../host-messages.ts';
 import type { Liveness } from '../liveness.ts';
 import { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Engine } from './engine.ts';
+import { ExclusiveLock } from './exclusive-lock.ts';
 import { FilePragmas } from './file-pragmas.ts';
 import { JournalMode } from './journal-mode.ts';
 import { OwnWriter, type ProgramWriters } from './own-writer.ts';
@@ -27,6 +33,8 @@ interface OpenFileOptions {
   /** Called when the last connection was closed. */
   readonly onClosed: () => void;
 }
+
+const busyCheckpoint: CheckpointResult = { complete: false, walPages: -1, checkpointedPages: -1 };
 
 /** An application file with the connections of this thread to it. */
 export class OpenFile {
@@ -58,12 +66,21 @@ export class OpenFile {
   connect(options: { readonly readonly: boolean; readonly timeoutMs: number } & Dialect): Engine {
     const { node, opened } = this.#options;
     const { name } = opened;
+    const pragmas = new ConnectionPragmas(new ConnectionSettings((message) => process.emitWarning(message)), options);
+    const lock = new ExclusiveLock();
     try {
       const engine: ReplicatedEngine = new ReplicatedEngine({
-        pragmas: new ConnectionPragmas(new ConnectionSettings((message) => process.emitWarning(message)), options),
+        pragmas,
         dialect: { doubleQuotedStrings: options.doubleQuotedStrings },
-        attach: () => this.#attach(),
-        beforeWrite: () => this.#adopted?.beforeWrite(),
+        attach: () => {
+          const attachment = this.#attach();
+          lock.locate(attachment.directory);
+          return attachment;
+        },
+        beforeWrite: () => {
+          lock.beforeWrite(pragmas.timeoutMs);
+          this.#adopted?.beforeWrite();
+        },
         beforeCommit: () => processGate().awaitEarlierWrites({ except: this.#options.request.file }),
         afterWrite: () => this.#afterWrite(),
         onFileChanged: () => this.#takeOver(),
@@ -71,12 +88,14 @@ export class OpenFile {
           file: this.#options.request.file,
           isReadOnly: options.readonly,
           journalMode: () => this.#journalMode as JournalMode,
-          checkpoint: () => this.#checkpoint(),
+          checkpoint: (mode) => this.#checkpoint(mode),
+          lock,
         }),
         exportTo: async (target) => void (await node.requestAsync('export', { name, path: target })),
         exportNow: (target) => void node.request('export', { name, path: target }),
         health: () => node.request('health', undefined),
         onClose: () => {
+          lock.release();
           this.#engines.delete(engine);
           this.#closeIfUnused();
         },
@@ -148,21 +167,21 @@ export class OpenFile {
     this.#hasWritten = true;
     this.#adopted?.afterWrite();
     if (!this.#journalMode?.isWal && this.#adopted === undefined) {
-      this.#checkpoint();
+      this.#checkpoint('passive');
     }
     this.#options.afterWrite();
   }
 
-  #checkpoint(): boolean {
+  #checkpoint(mode: CheckpointMode): CheckpointResult {
     const { node, opened } = this.#options;
     for (const engine of this.#engines) {
       engine.endSharedSnapshot();
     }
     try {
-      return !this.isInStatement && node.request('checkpointFile', { name: opened.name });
+      return (!this.isInStatement && node.request('checkpointFile', { name: opened.name, mode })) || busyCheckpoint;
     } catch {
       // The program must not take a committed write for a failed one.
-      return false;
+      return busyCheckpoint;
     }
   }
 

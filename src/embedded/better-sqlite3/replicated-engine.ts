@@ -26,7 +26,7 @@ import { ConnectionPragmas } from './connection-pragmas.ts';
 import { ConnectionWriter, type ConnectionWriterOptions, type WriteTransaction } from './connection-writer.ts';
 import { type CopyOwner, targetQueryOf, VacuumIntoStatement } from './database-copies.ts';
 import type { Changes, Engine, EngineStatement, ResultColumn } from './engine.ts';
-import type { FilePragmas, TransactionStage } from './file-pragmas.ts';
+import { FilePragmas, type TransactionStage } from './file-pragmas.ts';
 import { LocalFile, type LocalFileOptions } from './local-file.ts';
 import { ReplicatedStatement, type StatementOwner } from './replicated-statement.ts';
 import { type SettingOwner, SettingStatement } from './setting-statement.ts';
@@ -223,7 +223,10 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     }
     const text = readStatement(sql);
     const pragma = pragmaOf(sql);
-    this.pragmas.ofTransactions.warnIfIgnored(pragma);
+    if (pragma !== undefined && !ConnectionPragmas.includes(pragma) && !FilePragmas.includes(pragma)) {
+      // As in SQLite, the mode for the next VACUUM is set when its pragma is prepared.
+      this.pragmas.set(pragma, this);
+    }
     return pragma !== undefined && ConnectionPragmas.includes(pragma)
       ? new SettingStatement(this, pragma, text)
       : this.#afterOutsideVacuum(() => new ReplicatedStatement(this, text, pragma));
@@ -231,6 +234,9 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
 
   setPragma(pragma: PragmaCall, sql: string): void {
     this.pragmas.set(pragma, this);
+    if (pragma.name === 'max_page_count') {
+      this.pragmas.ofTransactions.allowPages(Number(this.prepare('PRAGMA page_count').get([], false)?.[0]));
+    }
     if (this.isWriting && isClientScopedPragma(pragma)) {
       this.#write({ sql });
     }

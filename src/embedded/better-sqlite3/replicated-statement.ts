@@ -28,7 +28,7 @@ export interface StatementOwner {
   /** Whether the open transaction has changed the schema, which the connection for reads cannot see. */
   readonly hasChangedSchema: boolean;
   readonly hasFunctions: boolean;
-  readonly pragmas: Pick<ConnectionPragmas, 'requireWritable' | 'valueOf'>;
+  readonly pragmas: Pick<ConnectionPragmas, 'requireWritable' | 'trustsSchema' | 'valueOf'>;
   readonly lastChange: Changes;
   /** The connection of this thread for reads. In a transaction, they all see the same state. */
   readonly reader: ReadConnection;
@@ -212,6 +212,7 @@ export class ReplicatedStatement implements EngineStatement {
   }
 
   #prepared(connection: ReadConnection, sql = this.#text.sql): LocalStatement {
+    connection.trustSchema({ isTrusted: this.#owner.pragmas.trustsSchema });
     if (this.#local?.connection !== connection || this.#text.kind === 'pragma') {
       const foreignKeys = this.#owner.pragmas.valueOf('foreign_keys') === 1n;
       const prepared = connection.prepare(sql, { foreignKeys });

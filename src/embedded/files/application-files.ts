@@ -16,7 +16,7 @@ import {
 } from '../../node/interface.ts';
 import { answerInTime, isMountPoint, isWritable, resolveLinks, Schedule } from '../../runtime/interface.ts';
 import { createInGroup } from '../../server/interface.ts';
-import { checkpointFile } from '../../sqlite/interface.ts';
+import { type CheckpointResult, checkpointFile } from '../../sqlite/interface.ts';
 import type { FileRequest, HostCalls, HostHandler, OpenedFile } from '../host-messages.ts';
 import { awaitRestored } from '../pinned-copy.ts';
 import type { HealthProblem } from '../types.ts';
@@ -309,10 +309,12 @@ export class ApplicationFiles implements Disposable {
     return warning === undefined ? [] : [warning];
   }
 
-  /** Returns whether the file has all commits now. */
-  async checkpoint(name: string): Promise<boolean> {
+  /** Undefined if the writer has not answered in time. */
+  async checkpoint({ name, mode }: HostCalls['checkpointFile']['request']): Promise<CheckpointResult | undefined> {
     const file = this.#node.databases.find(name)?.openDatabase?.applicationFile;
-    return file === undefined || (await this.#inTime(file.checkpoint())) === true;
+    return file === undefined
+      ? { complete: true, walPages: 0, checkpointedPages: 0 }
+      : await this.#inTime(file.checkpoint(mode));
   }
 
   /** Only gives up: the commits are safe in the log, and the writer and the backups report their own failures. */

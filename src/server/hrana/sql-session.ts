@@ -434,7 +434,10 @@ export class SqlSession {
     const { key, acks, consistency, readOnly = false } = extension ?? {};
     if (readOnly || text.kind === 'read' || text.kind === 'pragma') {
       try {
-        return only(await this.#access.read([statement], { signal: this.signal, consistency }), extension);
+        return only(
+          await this.#access.read([this.#settings.forSharedReader(statement)], { signal: this.signal, consistency }),
+          extension,
+        );
       } catch (error) {
         if (readOnly || asQuorateError(error).code !== 'READ_ONLY_QUERY') {
           throw error;

@@ -10,7 +10,7 @@ import { firstKeyword } from '../../sql-text/interface.ts';
 import { CaptureBuffer } from '../capture/capture-buffer.ts';
 import { schemaOperationsOf } from '../capture/chunk-spool.ts';
 import { mapSqliteError, newerSqliteHint } from '../driver/sqlite-errors.ts';
-import type { SqlValue } from '../driver/types.ts';
+import type { AutoVacuumMode, SqlValue } from '../driver/types.ts';
 import { ByteReader, malformedRecordError, RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { type Chunk, chunkOf } from '../encoding/chunks.ts';
 import {
@@ -21,6 +21,7 @@ import {
   rowItems,
   sequenceFlags,
 } from '../encoding/operation-format.ts';
+import { autoVacuumChange, autoVacuumModeOf, releaseFreePages, valueOfVacuumMarker } from '../files/auto-vacuum.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
 import { dropSuspendedTriggers, restoreTriggers, suspendTriggers } from '../files/suspended-triggers.ts';
 import { decodeKeyedTransaction, IdempotencyKeys } from '../operations/idempotency-keys.ts';
@@ -66,6 +67,8 @@ export class OperationApplier {
   /** Whether the suspended triggers are restored for a schema statement such as ALTER TABLE. `#finishSchemaChange` suspends them again. */
   #areTriggersRestored = false;
   #isCompactionDue = false;
+  /** The primary's mode of auto-vacuum, if this file needs a compaction to get it. */
+  #dueAutoVacuum: AutoVacuumMode | undefined;
   #unfinished: UnfinishedTransaction | undefined;
 
   constructor(db: DatabaseSync) {
@@ -165,6 +168,14 @@ export class OperationApplier {
     return due;
   }
 
+  /** The mode of auto-vacuum that the file must be compacted to, if the records since the last call need that. It includes a VACUUM. */
+  consumeAutoVacuumRequest(): AutoVacuumMode | undefined {
+    const mode = this.#dueAutoVacuum;
+    this.#dueAutoVacuum = undefined;
+    this.#isCompactionDue &&= mode === undefined;
+    return mode;
+  }
+
   /** Overwrites rows without logging. */
   repair(table: string, corrections: readonly RowCorrection[]): RepairOutcome {
     return repairRows(this.#db, this.#catalogue, table, corrections);
@@ -202,10 +213,8 @@ export class OperationApplier {
       case operationKinds.termStart:
       case operationKinds.chunk:
         return;
-      // A marker changes no data. One with the id `compactionMarker` says that the primary has run VACUUM.
       case operationKinds.marker:
-        this.#isCompactionDue ||= payload.view(markerIdBytes).equals(compactionMarker);
-        return;
+        return this.#followMarker(payload.view(markerIdBytes));
       case operationKinds.key:
         return this.#idempotencyKeys.add(decodeKeyedTransaction(payload));
       case operationKinds.merge: {
@@ -307,6 +316,24 @@ export class OperationApplier {
         `INSERT INTO main.sqlite_sequence (name, seq) VALUES (${placeholders.join(', ')})`,
       );
       insert.run(...values.map((value) => (value instanceof RawText ? value.bytes : value)));
+    }
+  }
+
+  /** A marker changes no data, but some say that the primary has vacuumed its file. */
+  #followMarker(id: Buffer): void {
+    this.#isCompactionDue ||= id.equals(compactionMarker);
+    const freePages = valueOfVacuumMarker('freePages', id);
+    if (freePages !== undefined) {
+      releaseFreePages(this.#db, freePages);
+    }
+    const value = valueOfVacuumMarker('mode', id);
+    if (value !== undefined) {
+      const mode = autoVacuumModeOf(String(value));
+      const change = autoVacuumChange(this.#db, mode);
+      if (change === 'switch') {
+        this.#db.exec(`PRAGMA main.auto_vacuum = ${mode}`);
+      }
+      this.#dueAutoVacuum = change === 'switch' || change === 'none' ? undefined : mode;
     }
   }
 

@@ -3,6 +3,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { resultCodeOf } from '../driver/sqlite-errors.ts';
 import { rowItems } from '../encoding/operation-format.ts';
+import { highestPageCount } from '../files/database-file.ts';
 import { rowsPerProgressReport, spillProgressFunctionName } from '../statements/internal-functions.ts';
 import type { ColumnShape, TableShape } from '../tables/table-shape.ts';
 import {
@@ -28,9 +29,6 @@ const maxSpilledColumns = 999;
 const spillSizeFactor = 4;
 
 const pageBytes = 4096;
-
-/** The highest page count of SQLite, which means no limit. */
-const highestPageCount = 0xfffffffe;
 
 /** https://www.sqlite.org/rescode.html#full */
 const sqliteFull = 13;

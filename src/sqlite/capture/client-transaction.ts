@@ -9,6 +9,7 @@ import { quoteIdentifier } from '../../sql-text/interface.ts';
 import type { ConnectionCounters, Dialect, SqlValue } from '../driver/types.ts';
 import { ByteWriter } from '../encoding/byte-writer.ts';
 import { operationKinds, pragmaCodes, sequenceFlags } from '../encoding/operation-format.ts';
+import { countFreePages, readAutoVacuumMode, vacuumMarker } from '../files/auto-vacuum.ts';
 import { unknownCounters } from '../statements/connection-counters.ts';
 import { hasTable, isInternalName } from '../tables/internal-schema.ts';
 import {
@@ -48,6 +49,10 @@ export class ClientTransaction {
   usesTemp = false;
   /** A statement may have set `user_version` or `application_id`. */
   mayChangeHeader = false;
+  /** A statement has changed the mode of auto-vacuum. */
+  logsAutoVacuum = false;
+  /** A statement has run an incremental vacuum. */
+  logsFreePages = false;
   /** Whether the transaction imports rows or merges those of another primary, so that the multi-primary rules for clients do not apply. */
   isMerging = false;
   /** The statistics of the query planner before the first statement that may have changed them. */
@@ -89,7 +94,8 @@ const payloadLimitBytes = 16 * 1024 * 1024;
 const writer = new ByteWriter(payloadLimitBytes);
 
 /**
- * Appends the operations for the end of a transaction: values of sqlite_sequence, sqlite_stat1, user_version, application_id.
+ * Appends the operations for the end of a transaction: values of sqlite_sequence, sqlite_stat1, user_version, application_id, and the
+ * outcome of vacuums.
  */
 export function appendFinalState(db: DatabaseSync, client: ClientTransaction, buffer: CaptureBuffer): void {
   const logsAllSequences = client.logsAllSequences || (client.changesSchema && client.touchedSequences.size > 0);
@@ -108,6 +114,12 @@ export function appendFinalState(db: DatabaseSync, client: ClientTransaction, bu
   if (client.mayChangeHeader) {
     buffer.append(operationKinds.pragma, encodePragma(db, pragmaCodes.userVersion, 'user_version'));
     buffer.append(operationKinds.pragma, encodePragma(db, pragmaCodes.applicationId, 'application_id'));
+  }
+  if (client.logsAutoVacuum) {
+    buffer.append(operationKinds.marker, vacuumMarker('mode', readAutoVacuumMode(db)));
+  }
+  if (client.logsFreePages) {
+    buffer.append(operationKinds.marker, vacuumMarker('freePages', countFreePages(db)));
   }
 }
 

@@ -16,6 +16,7 @@ import { SavepointStack } from '../capture/savepoint-stack.ts';
 import type { ProgramFunction } from '../driver/program-functions.ts';
 import { isDiskFull, withErrorsOf } from '../driver/sqlite-errors.ts';
 import type {
+  AutoVacuumMode,
   CapturedTransaction,
   IntegerType,
   Statement,
@@ -24,6 +25,7 @@ import type {
   TransactionPragmas,
 } from '../driver/types.ts';
 import { markerOperations, operationKinds } from '../encoding/operation-format.ts';
+import { type AutoVacuumChange, autoVacuumChange, readAutoVacuumMode } from '../files/auto-vacuum.ts';
 import { compactFile, compactionMarker, isCompaction } from '../files/compaction.ts';
 import { initializeOrClose } from '../files/database-file.ts';
 import type { PrimaryOptions } from '../files/primary-options.ts';
@@ -42,6 +44,7 @@ import { KeyBlocks } from '../tables/key-blocks.ts';
 import { TableCatalogue } from '../tables/table-catalogue.ts';
 import { ClientExecutor, emptyResult } from './client-executor.ts';
 import { StatementPreparer } from './statement-preparer.ts';
+import { WriterPragmas } from './writer-pragmas.ts';
 
 interface ClientTransactionOptions {
   /** `foreignKeys` has no effect here: pass it to `begin`. */
@@ -73,7 +76,8 @@ export class PrimaryConnection extends WritingConnection {
   /** A copy of the schema that only this connection uses, in which Quorate has rewritten definitions such as those of triggers. */
   readonly #privateSchema: PrivateSchema;
   readonly #multiPrimaryRules: ClientRules | undefined;
-  readonly #sizeLimit: DatabaseSizeLimit | undefined;
+  readonly #sizeLimit: DatabaseSizeLimit;
+  readonly #pragmas: WriterPragmas;
   /** The role in multi-primary or partial replication: hub, member, publication or collection. Undefined for an ordinary database. */
   readonly multiPrimaryRole: PrimaryOptions['multi'];
   readonly #savepoints: SavepointStack;
@@ -84,8 +88,8 @@ export class PrimaryConnection extends WritingConnection {
   /** Whether the optimization is on by which a client transaction with `mayUndoBatch` runs without a savepoint. */
   readonly #skipsFirstSavepoint = isFastPathOn('no-first-savepoint');
   #clientTransaction: ClientTransaction | undefined;
-  /** Whether `compact` has run since the last commit. */
-  #hasJustCompacted = false;
+  /** Present if `compact` has run since the last commit. */
+  #compaction: { readonly logsAutoVacuum: boolean } | undefined;
   /** Whether a write of this batch has failed on a full disk. The space of its rolled-back pages is then reclaimed when the batch ends. */
   #hitDiskFull = false;
   #rollbackCount = 0;
@@ -119,7 +123,15 @@ export class PrimaryConnection extends WritingConnection {
       appliedPragmas,
     });
     this.#multiPrimaryRules = multi && new ClientRules(db, this.#catalogue, multi);
-    this.#sizeLimit = options.maxDatabaseBytes ? new DatabaseSizeLimit(db, options.maxDatabaseBytes) : undefined;
+    this.#sizeLimit = new DatabaseSizeLimit(db, options.maxDatabaseBytes);
+    this.#pragmas = new WriterPragmas({
+      db,
+      catalogue: this.#catalogue,
+      sizeLimit: this.#sizeLimit,
+      wal: this,
+      isMultiPrimary: multi !== undefined,
+      interruptibly: (work) => this.#capture.interruptibly(work),
+    });
     this.#executor = new ClientExecutor({
       db,
       catalogue: this.#catalogue,
@@ -207,7 +219,7 @@ export class PrimaryConnection extends WritingConnection {
   #requireClientForMerge(): ClientTransaction {
     const client = this.#requireClient();
     client.isMerging = true;
-    this.#sizeLimit?.disable();
+    this.#sizeLimit.disable();
     return client;
   }
 
@@ -245,7 +257,7 @@ export class PrimaryConnection extends WritingConnection {
     withErrorsOf(this.#db, () => this.beforeCommit());
     // FTS3 and FTS4 must not merge index segments during COMMIT, because the log would lack these writes.
     withErrorsOf(this.#db, () => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
-    this.#hasJustCompacted = false;
+    this.#compaction = undefined;
     this.#reclaimSpace();
     this.#replayCheck?.onCommit();
   }
@@ -268,7 +280,7 @@ export class PrimaryConnection extends WritingConnection {
     const start = withErrorsOf(this.#db, () => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
     const client = new ClientTransaction(start, this.#catalogue.current);
     this.#clientTransaction = client;
-    this.#sizeLimit?.enable();
+    withErrorsOf(this.#db, () => this.#pragmas.begin(pragmas));
     if (pragmas !== undefined) {
       client.dialect = pragmas;
       withErrorsOf(this.#db, () =>
@@ -286,7 +298,8 @@ export class PrimaryConnection extends WritingConnection {
    */
   run(statement: Statement, options: { readonly bigint?: boolean | undefined } = {}): StatementResult {
     const client = this.#requireClient();
-    if (this.#hasJustCompacted && isCompaction([statement])) {
+    if (this.#compaction !== undefined && isCompaction([statement])) {
+      client.logsAutoVacuum ||= this.#compaction.logsAutoVacuum;
       this.#capture.buffer.append(operationKinds.marker, compactionMarker);
       return emptyResult;
     }
@@ -304,7 +317,9 @@ export class PrimaryConnection extends WritingConnection {
   #run(client: ClientTransaction, statement: Statement, integerType: IntegerType): StatementResult {
     // The functions of a program would notice a second run.
     this.#capture.mayRunAgain = this.#functions.current.length === 0;
-    return this.#runDetectingRollback(() => this.#executor.run(client, statement, integerType));
+    return this.#runDetectingRollback(() =>
+      this.#executor.run(client, this.#pragmas.apply(client, statement), integerType),
+    );
   }
 
   /** Runs a statement. If its error has made SQLite roll back the whole batch, this resets the state of the connection to match. */
@@ -313,7 +328,7 @@ export class PrimaryConnection extends WritingConnection {
       return statement();
     } catch (error) {
       this.#detectDiskFull(error);
-      const clientError = this.#sizeLimit?.translateError(error) ?? error;
+      const clientError = this.#sizeLimit.translateError(error);
       if (!this.#db.isTransaction) {
         this.rollback();
       }
@@ -357,7 +372,7 @@ export class PrimaryConnection extends WritingConnection {
       this.#updateRulesForSchema(client);
       this.#checkDeferredForeignKeys(client);
       this.#multiPrimaryRules?.checkWrittenRows(client, this.#capture.buffer);
-      this.#sizeLimit?.disable();
+      this.#sizeLimit.disable();
       // This logs what no trigger can capture: sqlite_sequence, sqlite_stat1, `user_version` and `application_id`.
       appendFinalState(this.#db, client, this.#capture.buffer);
       const earlierCount = this.#capture.buffer.countEarlierChunks();
@@ -426,7 +441,7 @@ export class PrimaryConnection extends WritingConnection {
     if (client.lacksSavepoint || !this.#db.isTransaction) {
       return this.rollback();
     }
-    this.#sizeLimit?.disable();
+    this.#sizeLimit.disable();
     withErrorsOf(this.#db, () => this.#savepoints.rollbackAndRelease(client.startSavepoint));
     this.#closeClient();
   }
@@ -434,18 +449,26 @@ export class PrimaryConnection extends WritingConnection {
   /**
    * Compacts the file; call this outside a transaction. The next client transaction may contain VACUUM, so that replicas do the
    * same.
+   * @param autoVacuum the mode of the file afterwards. Default: the one that it has
    */
-  compact(): void {
+  compact(autoVacuum?: AutoVacuumMode): void {
     withErrorsOf(this.#db, () => {
       this.beforeWrites();
+      this.#pragmas.trustSchema({ isTrusted: true });
       this.#privateSchema.remove();
       try {
-        compactFile(this.#db, (vacuum) => this.#capture.interruptibly(vacuum));
+        compactFile(this.#db, { autoVacuum, interruptibly: (vacuum) => this.#capture.interruptibly(vacuum) });
       } finally {
         this.#catalogue.refresh();
       }
+      // An unchanged mode is logged too, for a replica that has missed it.
+      this.#compaction = { logsAutoVacuum: autoVacuum !== undefined || readAutoVacuumMode(this.#db) !== 0 };
     });
-    this.#hasJustCompacted = true;
+  }
+
+  /** How the file would get a mode of auto-vacuum. */
+  autoVacuumChange(mode: AutoVacuumMode): AutoVacuumChange {
+    return withErrorsOf(this.#db, () => autoVacuumChange(this.#db, mode));
   }
 
   override close(): void {
@@ -501,7 +524,7 @@ export class PrimaryConnection extends WritingConnection {
 
   /** Call this after the client transaction, if there is one, was rolled back. */
   #closeClient(): void {
-    this.#sizeLimit?.disable();
+    this.#sizeLimit.disable();
     this.#resetPragmas(this.#clientTransaction);
     this.#clientTransaction = undefined;
     if (this.#capture.clearCommitRefusal()) {

@@ -7,7 +7,15 @@ import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node
 import { type Row, type RowOptions, rowObject, rowsOf } from '../../api/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Position, TermStart } from '../../position/interface.ts';
-import { classifyStatement, firstKeyword, foldCase, pragmaOf, singleStatement } from '../../sql-text/interface.ts';
+import {
+  classifyStatement,
+  firstKeyword,
+  foldCase,
+  isPragmaValueOn,
+  type PragmaCall,
+  pragmaOf,
+  singleStatement,
+} from '../../sql-text/interface.ts';
 import { PreparedStatement } from '../driver/prepared-statement.ts';
 import { calledFunctions, createsViewOrTrigger, type ProgramFunction } from '../driver/program-functions.ts';
 import { hasProgressHandler, installTimeLimiter, type TimeLimiter } from '../driver/progress-handler.ts';
@@ -33,6 +41,7 @@ import type {
 } from '../driver/types.ts';
 import { bindParameters } from '../driver/value-binding.ts';
 import { prepareWithoutNulTruncation } from '../driver/whole-text.ts';
+import { autoVacuumChange, autoVacuumModeOf } from '../files/auto-vacuum.ts';
 import {
   clearAuthorizerAndClose,
   type FallbackAccess,
@@ -44,11 +53,15 @@ import {
 import { defaultBusyTimeoutMs, defaultMaxCachedStatements } from '../files/primary-options.ts';
 import { withLimitAsSubquery } from '../sql/limited-write.ts';
 import {
+  answerSql,
   type ConnectionSettings,
   isClientScopedPragma,
+  isFileMaintenance,
+  noOpSql,
   pragmaRefusal,
   pragmaToRun,
   readPragmaRefusal,
+  returnsValue,
 } from '../sql/pragmas.ts';
 import { isSchemaTable, withInternalTablesHidden } from '../sql/rewritten-statement.ts';
 import { readSingleStatement } from '../sql/statement-text.ts';
@@ -111,6 +124,7 @@ export class ReadConnection implements Disposable {
   #readSchemaVersion: StatementSync | undefined;
   #refusal: QuorateError | undefined;
   #isPreparing = false;
+  #trustsSchema = true;
   /** What `changes()`, `total_changes()` and `last_insert_rowid()` return for the client of the running query. */
   readonly #counters = { current: unknownCounters };
   /** Filled by the authorizer while `#usageOf` prepares a statement. */
@@ -158,7 +172,34 @@ export class ReadConnection implements Disposable {
    *
    * @throws QuorateError READ_ONLY_QUERY for statements that write; RESULT_TOO_LARGE; INTEGER_OUT_OF_RANGE; SQL_ERROR
    */
-  query({ sql, parameters, exactNumbers, counters }: Statement, options: QueryOptions = {}): StatementResult {
+  query(statement: Statement, options: QueryOptions = {}): StatementResult {
+    if (statement.distrustsSchema !== true) {
+      return this.#query(statement, options);
+    }
+    this.trustSchema({ isTrusted: false });
+    try {
+      return this.#query(statement, options);
+    } finally {
+      this.trustSchema({ isTrusted: true });
+    }
+  }
+
+  /** Sets `PRAGMA trusted_schema`, also for the statements that are already prepared. */
+  trustSchema({ isTrusted }: { readonly isTrusted: boolean }): void {
+    if (isTrusted !== this.#trustsSchema) {
+      this.#db.exec(`PRAGMA trusted_schema = ${isTrusted}`);
+      this.#trustsSchema = isTrusted;
+    }
+  }
+
+  /** The client can also change its settings in a transaction on the writer. */
+  #followSettings(): void {
+    if (this.#settings !== undefined) {
+      this.trustSchema({ isTrusted: this.#settings.trustsSchema });
+    }
+  }
+
+  #query({ sql, parameters, exactNumbers, counters }: Statement, options: QueryOptions): StatementResult {
     this.#counters.current = counters ?? unknownCounters;
     return withErrorsOf(this.#db, () => {
       const prepared = this.#getOrPrepare(sql);
@@ -310,6 +351,7 @@ export class ReadConnection implements Disposable {
   *each(sql: string, parameters?: SqlParameters, options?: RowOptions): Generator<Row> {
     let prepared: PreparedStatement | undefined;
     try {
+      this.#followSettings();
       prepared = this.#statements.checkOut(sql) ?? this.#prepareRead(sql);
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
@@ -375,6 +417,7 @@ export class ReadConnection implements Disposable {
   }
 
   #getOrPrepare(sql: string): PreparedStatement {
+    this.#followSettings();
     let prepared = this.#statements.get(sql);
     if (prepared === undefined) {
       prepared = this.#prepareRead(sql);
@@ -397,7 +440,9 @@ export class ReadConnection implements Disposable {
 
   #prepareUncached(text: string, kind: StatementKind, pragmas?: TransactionPragmas): PreparedStatement {
     const sql =
-      kind === 'pragma' ? this.#rewritePragma(text) : withInternalTablesHidden(text, { suspendedTriggers: true });
+      kind === 'pragma'
+        ? this.#rewritePragma(text, pragmas)
+        : withInternalTablesHidden(text, { suspendedTriggers: true });
     // node:sqlite lacks LIMIT on UPDATE and DELETE, so it becomes a subquery. The callback makes SQLite notice a newer schema.
     const supportedSql = withLimitAsSubquery(this.#db, withVectorSyntax(this.#db, sql), () => this.#stateTable.read());
     const statement = prepareWithoutNulTruncation(this.#db, supportedSql, (query) =>
@@ -456,16 +501,41 @@ export class ReadConnection implements Disposable {
     }
   }
 
-  #rewritePragma(text: string): string {
+  /** @param pragmas present if the client keeps its settings elsewhere */
+  #rewritePragma(text: string, pragmas: TransactionPragmas | undefined): string {
     const pragma = pragmaOf(text);
-    if (pragma !== undefined && this.#settings !== undefined) {
-      this.#settings.set(pragma, { inTransaction: false });
-      if (isClientScopedPragma(pragma) && pragma.argument === null) {
-        return `SELECT ${this.#settings.valueOf(pragma.name)} AS ${pragma.name}`;
-      }
+    if (pragma === undefined) {
+      return text;
+    }
+    const settings = this.#settings;
+    settings?.set(pragma, { inTransaction: false });
+    if (settings !== undefined && isClientScopedPragma(pragma) && returnsValue(pragma)) {
+      settings.allowPages(Number(this.#db.prepare('PRAGMA page_count').get()?.['page_count']));
+      return answerSql(pragma.name, settings.valueOf(pragma.name));
+    }
+    const keepsSettings = settings !== undefined || pragmas !== undefined;
+    if (this.#needsWriter(pragma, { keepsSettings })) {
+      throw readOnlyRefusal(`PRAGMA ${pragma.name} needs the writer`);
+    }
+    if (isFileMaintenance(pragma)) {
+      return noOpSql;
     }
     // This replaces a pragma that would change the shared connection, or show internal tables, with a harmless statement.
     return pragmaToRun(text, { writes: false });
+  }
+
+  #needsWriter(pragma: PragmaCall, { keepsSettings }: { readonly keepsSettings: boolean }): boolean {
+    const { name, argument } = pragma;
+    if (name === 'trusted_schema') {
+      // Only the writer can apply it to the rest of a script.
+      return !keepsSettings && argument !== null && !isPragmaValueOn(argument);
+    }
+    if (name !== 'auto_vacuum' || !isFileMaintenance(pragma)) {
+      return isFileMaintenance(pragma);
+    }
+    // Programs set the mode on every connection, also on those that cannot write.
+    const change = autoVacuumChange(this.#db, autoVacuumModeOf(argument ?? ''));
+    return change !== 'none' && !(change === 'next-vacuum' && keepsSettings);
   }
 
   /**

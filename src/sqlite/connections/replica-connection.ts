@@ -4,6 +4,7 @@ import { OperationApplier, type UndoOptions } from '../apply/operation-applier.t
 import type { DivergedRowHandler } from '../apply/row-applier.ts';
 import type { RepairOutcome, RowCorrection } from '../apply/row-repair.ts';
 import { withErrorsOf } from '../driver/sqlite-errors.ts';
+import type { AutoVacuumMode } from '../driver/types.ts';
 import { compactFile } from '../files/compaction.ts';
 import { initializeOrClose, inTransaction } from '../files/database-file.ts';
 import { restoreTriggers, suspendTriggers } from '../files/suspended-triggers.ts';
@@ -157,12 +158,25 @@ export class ReplicaConnection extends WritingConnection {
     return this.#applier.consumeCompactionRequest();
   }
 
-  /** Compacts the file; call this outside a transaction. */
-  compact(): void {
+  /** The primary's mode of auto-vacuum, if an applied record has changed it and this file needs `compact` for it. Resets the request. */
+  consumeAutoVacuumRequest(): AutoVacuumMode | undefined {
+    return this.#applier.consumeAutoVacuumRequest();
+  }
+
+  /** Gives the file the mode of auto-vacuum that the applied records have set. Call this after a replay, outside a transaction. */
+  followAutoVacuum(): void {
+    const mode = this.consumeAutoVacuumRequest();
+    if (mode !== undefined) {
+      this.compact(mode);
+    }
+  }
+
+  /** Compacts the file, by default with its present mode of auto-vacuum. Call this outside a transaction. */
+  compact(autoVacuum?: AutoVacuumMode): void {
     withErrorsOf(this.#db, () => {
       try {
         this.beforeWrites();
-        compactFile(this.#db);
+        compactFile(this.#db, { autoVacuum });
       } finally {
         this.#applier.reset();
       }

@@ -14,6 +14,8 @@ export interface Statement {
   readonly exactNumbers?: boolean | undefined;
   /** The counters of the client's connection. Default: as the earlier statements of the transaction have left them; unknown until one sets them. */
   readonly counters?: ConnectionCounters | undefined;
+  /** For a reader that clients share: whether this one has set `PRAGMA trusted_schema = OFF`. Default false. */
+  readonly distrustsSchema?: boolean | undefined;
 }
 
 /** What `changes()`, `total_changes()` and `last_insert_rowid()` return on the connection of one client. */
@@ -42,7 +44,18 @@ export interface TransactionPragmas extends Dialect {
   readonly legacyAlterTable?: boolean | undefined;
   /** `PRAGMA defer_foreign_keys`. Default false. */
   readonly deferForeignKeys?: boolean | undefined;
+  /** `PRAGMA trusted_schema`. Default true. */
+  readonly trustedSchema?: boolean | undefined;
+  /** `PRAGMA max_page_count`. Default: only the limit of the database. */
+  readonly maxPageCount?: number | undefined;
+  /** `PRAGMA journal_size_limit`, in bytes. Default: that of the writer. */
+  readonly journalSizeLimit?: number | undefined;
+  /** The mode that a VACUUM gives the file, after `PRAGMA auto_vacuum`. Default: the one that it has. */
+  readonly autoVacuum?: AutoVacuumMode | undefined;
 }
+
+/** The value of `PRAGMA auto_vacuum`: NONE, FULL or INCREMENTAL. */
+export type AutoVacuumMode = 0 | 1 | 2;
 
 /** The columns of a result. */
 export interface StatementDescription {

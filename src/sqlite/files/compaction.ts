@@ -3,10 +3,11 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { identifierOf, pragmaOf, quoteIdentifier, startsWithKeyword, tokenize } from '../../sql-text/interface.ts';
-import type { Statement } from '../driver/types.ts';
+import type { AutoVacuumMode, Statement } from '../driver/types.ts';
 import { markerIdBytes } from '../encoding/operation-format.ts';
 import { hasHiddenTables, hideInternalTables, revealInternalTables } from '../tables/hidden-tables.ts';
 import { internalPrefix } from '../tables/internal-schema.ts';
+import { readAutoVacuumMode, releaseFreePages } from './auto-vacuum.ts';
 import { inTransaction } from './database-file.ts';
 
 /** The log represents a VACUUM as a marker (an operation that changes no rows) with this id. Replicas of earlier versions ignore it. */
@@ -56,6 +57,13 @@ export function vacuumRefusal(sql: string): QuorateError {
       });
 }
 
+interface CompactionOptions {
+  /** The mode of the file afterwards. Default: the one that it has. */
+  readonly autoVacuum?: AutoVacuumMode | undefined;
+  /** Runs the part that may be interrupted. */
+  readonly interruptibly?: (vacuum: () => void) => void;
+}
+
 /**
  * Rewrites the database file without free pages, outside any transaction; other connections can read meanwhile.
  *
@@ -63,9 +71,11 @@ export function vacuumRefusal(sql: string): QuorateError {
  * (https://www.sqlite.org/lang_vacuum.html), but replication identifies rows by their rowids. So each of these tables gets a
  * temporary empty index. After a failure, the next compaction or reopening the file drops it. Schema rows get new rowids, so the
  * schema must be read again afterwards.
- * @param interruptibly runs the part that may be interrupted
  */
-export function compactFile(db: DatabaseSync, interruptibly = (vacuum: () => void): void => vacuum()): void {
+export function compactFile(
+  db: DatabaseSync,
+  { autoVacuum = readAutoVacuumMode(db), interruptibly = (vacuum) => vacuum() }: CompactionOptions = {},
+): void {
   const wasHidden = hasHiddenTables(db);
   db.exec('BEGIN IMMEDIATE');
   try {
@@ -76,7 +86,8 @@ export function compactFile(db: DatabaseSync, interruptibly = (vacuum: () => voi
     for (const [i, { name }] of db.prepare(tablesWithUnstableRowidsSql).all().entries()) {
       db.exec(`CREATE INDEX main.${rowidIndexPrefix}${i} ON ${quoteIdentifier(name as string)} (1) WHERE 0`);
     }
-    db.exec('COMMIT');
+    // VACUUM applies the last mode that was set on the connection, for whichever schema, to the main file.
+    db.exec(`PRAGMA main.auto_vacuum = ${autoVacuum}; COMMIT`);
     interruptibly(() => db.exec('VACUUM'));
   } finally {
     if (db.isTransaction) {
@@ -89,6 +100,7 @@ export function compactFile(db: DatabaseSync, interruptibly = (vacuum: () => voi
 function endCompaction(db: DatabaseSync, { wasHidden }: { readonly wasHidden: boolean }): void {
   inTransaction(db, () => {
     dropRowidPreservingIndexes(db);
+    releaseFreePages(db, 0);
     if (wasHidden) {
       hideInternalTables(db);
     }

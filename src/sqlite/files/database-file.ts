@@ -159,8 +159,17 @@ function requireNoWal(path: string): void {
 /** Queries the size of a database, whose newest pages can be in the WAL. */
 export const contentSizeSql = 'SELECT page_count * page_size AS bytes FROM pragma_page_count, pragma_page_size';
 
-/** `noop` only counts; `passive` checkpoints as much as possible without waiting; `truncate` waits for readers and empties the WAL. */
-export type CheckpointMode = 'noop' | 'passive' | 'truncate';
+/** SQLite's own limit for the pages of a file: https://www.sqlite.org/limits.html */
+export const highestPageCount = 4_294_967_294;
+
+/** Size to which a long WAL is truncated, in bytes. It grows while checkpoints are held back or a reader stays long. */
+export const walSizeLimitBytes = 64 * 1024 * 1024;
+
+/**
+ * `noop` only counts; `passive` checkpoints as much as possible without waiting; `restart` also waits until no reader uses the WAL, and
+ * `truncate` then empties it.
+ */
+export type CheckpointMode = 'noop' | 'passive' | 'restart' | 'truncate';
 
 export interface CheckpointResult {
   /** Whether all pages of the WAL are in the database file on disk. */
@@ -232,6 +241,29 @@ export function holdWalOpen(path: string): Disposable | undefined {
       return db;
     });
   } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Locks an empty file against other connections, threads and processes, until the result is disposed of or this process ends. Returns
+ * undefined if another one keeps it for too long. @throws QuorateError IO_ERROR
+ */
+export function lockFile(
+  path: string,
+  { timeoutMs, isShared }: { readonly timeoutMs: number; readonly isShared: boolean },
+): Disposable | undefined {
+  try {
+    const file = withInheritedOwner(path, () => new DatabaseSync(path, { timeout: timeoutMs }));
+    return initializeOrClose(file, (db) => {
+      db.exec(isShared ? 'PRAGMA schema_version' : 'PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');
+      return db;
+    });
+  } catch (thrown) {
+    const error = mapSqliteError(thrown, path);
+    if (error.code !== 'DATABASE_LOCKED') {
+      throw error;
+    }
     return undefined;
   }
 }

@@ -24,6 +24,7 @@ import {
   runCheckpoint,
   truncateUnusedWal,
   valueSizeLimitOption,
+  walSizeLimitBytes,
 } from './database-file.ts';
 import { defaultBusyTimeoutMs } from './primary-options.ts';
 import { restoreTriggers } from './suspended-triggers.ts';
@@ -42,8 +43,11 @@ interface WritingOptions {
  */
 const checkpointThresholdPages = 4000;
 
-/** Size to which a long WAL is truncated, in bytes. It grows while checkpoints are held back or a reader stays long. */
-const walSizeLimitBytes = 64 * 1024 * 1024;
+/** SQLite's own threshold, which applies while clients set `journal_size_limit`. */
+const minCheckpointThresholdPages = 1000;
+
+/** How long a checkpoint of a client waits for readers, in milliseconds. No client can write meanwhile. */
+const readerWaitMs = 100;
 
 /** Opens a file for writing and creates its internal tables. */
 export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueBytes }: WritingOptions): DatabaseSync {
@@ -71,8 +75,6 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
     if (primary) {
       // Otherwise the temporary file would keep the size of the largest statement for as long as the database is open.
       db.exec('PRAGMA temp.auto_vacuum = FULL');
-      // VACUUM applies the last mode that was set on the connection, for whichever schema, to the main file.
-      db.exec('PRAGMA main.auto_vacuum = NONE');
     }
     db.exec('BEGIN IMMEDIATE');
     createInternalTables(db);
@@ -99,6 +101,9 @@ export abstract class WritingConnection implements Disposable {
   #checkFile: (() => void) | undefined;
   #hasUncheckedCommit = (): boolean => true;
   #hasWrittenPosition = false;
+  /** The lowest `journal_size_limit` of the clients in the current or last transaction. */
+  #walLimitBytes = walSizeLimitBytes;
+  #appliedWalLimitBytes = walSizeLimitBytes;
 
   protected constructor(db: DatabaseSync) {
     this.#db = db;
@@ -169,10 +174,25 @@ export abstract class WritingConnection implements Disposable {
   /** Call this before the first write of a transaction. If it throws, the transaction must be rolled back. */
   protected beforeWrites(): void {
     this.#hasWrittenPosition = false;
+    this.#walLimitBytes = walSizeLimitBytes;
     this.#checkFile?.();
   }
 
+  /** Lowers the size to which the next commit truncates the WAL, if it is the first after a complete checkpoint. */
+  limitWal(bytes: number): void {
+    this.#walLimitBytes = Math.min(this.#walLimitBytes, bytes);
+  }
+
+  /** Whether a client of the last transaction has set `journal_size_limit`. */
+  get isWalLimited(): boolean {
+    return this.#walLimitBytes < walSizeLimitBytes;
+  }
+
   protected beforeCommit(): void {
+    if (this.#appliedWalLimitBytes !== this.#walLimitBytes) {
+      this.#db.exec(`PRAGMA main.journal_size_limit = ${this.#walLimitBytes}`);
+      this.#appliedWalLimitBytes = this.#walLimitBytes;
+    }
     if (this.#checkFile !== undefined && !this.#hasWrittenPosition) {
       markOwnCommit(this.#db);
     }
@@ -186,6 +206,17 @@ export abstract class WritingConnection implements Disposable {
   /** Moves committed pages from the WAL into the database file, and fsyncs it. Call this outside a transaction. */
   checkpoint(mode: CheckpointMode): CheckpointResult {
     return withErrorsOf(this.#db, () => runCheckpoint(this.#db, mode));
+  }
+
+  /** A checkpoint after which no reader uses the WAL. It is incomplete unless they finish soon. Call this outside a transaction. */
+  resetWal(mode: 'restart' | 'truncate'): CheckpointResult {
+    const timeoutMs = this.#db.prepare('PRAGMA busy_timeout').get()?.['timeout'];
+    this.#db.exec(`PRAGMA busy_timeout = ${readerWaitMs}`);
+    try {
+      return this.checkpoint(mode);
+    } finally {
+      this.#db.exec(`PRAGMA busy_timeout = ${timeoutMs}`);
+    }
   }
 
   /** Gives the space of rolled-back pages back to a nearly full disk; see `truncateUnusedWal`. Call this after a rollback. */
@@ -205,7 +236,7 @@ export abstract class WritingConnection implements Disposable {
   /** Whether the WAL is long enough for a checkpoint. Call this outside a transaction. */
   get hasLongWal(): boolean {
     const [, walPages] = withErrorsOf(this.#db, () => this.#readWalState.get()) as unknown as readonly bigint[];
-    return Number(walPages) >= checkpointThresholdPages;
+    return Number(walPages) >= (this.isWalLimited ? minCheckpointThresholdPages : checkpointThresholdPages);
   }
 
   /** Size of the database file after a checkpoint. Call this outside a transaction. */

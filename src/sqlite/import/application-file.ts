@@ -9,7 +9,7 @@ import { openForWriting } from '../files/writing-connection.ts';
 import { removeInternalTables } from '../snapshots/snapshot.ts';
 import { hideInternalTables } from '../tables/hidden-tables.ts';
 import { hasTable, StateTable, stateTable } from '../tables/internal-schema.ts';
-import { hasDefaultPageLayout } from './import.ts';
+import { hasDefaultPageSize } from './import.ts';
 import { ImportSource } from './import-source.ts';
 
 /** https://www.sqlite.org/rescode.html */
@@ -59,7 +59,7 @@ function makePlain(file: string, maxValueBytes: number | undefined): boolean {
   using db = openDatabaseFile(file, { defensive: false, timeout: defaultBusyTimeoutMs });
   removeInternalTables(db);
   using source = ImportSource.open(file);
-  return hasDefaultPageLayout(db) && source.canCopyVerbatim(maxValueBytes);
+  return hasDefaultPageSize(db) && source.canCopyVerbatim(maxValueBytes);
 }
 
 /**

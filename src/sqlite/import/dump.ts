@@ -259,6 +259,7 @@ export class DumpLoader implements Disposable {
       limits: { attach: 0 },
     });
     this.#adapter = new DumpAdapter(this.#db);
+    this.#db.exec(`PRAGMA auto_vacuum = ${pragmas.autoVacuum ?? 0}`);
     // The file is not needed after a crash. The second pragma creates a valid SQLite file even if nothing is written.
     this.#db.exec('PRAGMA synchronous = OFF; PRAGMA user_version = 0');
     for (const { sql } of pragmaStatements(pragmas)) {

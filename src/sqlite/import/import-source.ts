@@ -160,7 +160,7 @@ export class ImportSource implements Disposable {
     return hasTable(this.#db, 'sqlite_stat1') ? splitStatements(statisticsSql(this.#db)) : [];
   }
 
-  pragma(name: 'user_version' | 'application_id'): number {
+  pragma(name: 'user_version' | 'application_id' | 'auto_vacuum'): number {
     return this.#db.prepare(`PRAGMA ${name}`).get()?.[name] as number;
   }
 

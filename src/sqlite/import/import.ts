@@ -10,7 +10,7 @@ import { TableWriter, wholeRowChange } from '../apply/table-writer.ts';
 import { internalWriteSet, type WriteSet } from '../capture/capture-strategy.ts';
 import type { PrimaryConnection } from '../connections/primary-connection.ts';
 import { mapSqliteError, withErrorsOf } from '../driver/sqlite-errors.ts';
-import type { AppliedPosition, CapturedTransaction, SqlValue } from '../driver/types.ts';
+import type { AppliedPosition, AutoVacuumMode, CapturedTransaction, SqlValue } from '../driver/types.ts';
 import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { rowItems } from '../encoding/operation-format.ts';
 import { compactFile } from '../files/compaction.ts';
@@ -253,21 +253,22 @@ export async function adoptFile({ sourcePath, targetPath, position, maxValueByte
   return true;
 }
 
-/**
- * Whether a file has the default page size and no auto-vacuum. Limits assume that page size, and auto-vacuum writes more for each
- * transaction.
- */
-export function hasDefaultPageLayout(db: DatabaseSync): boolean {
-  const { page_size: size } = db.prepare('PRAGMA page_size').get() ?? {};
-  const { auto_vacuum: autoVacuum } = db.prepare('PRAGMA auto_vacuum').get() ?? {};
-  return size === pageBytes && autoVacuum === 0;
+/** The mode of auto-vacuum of a file that is to be imported. @throws QuorateError the errors of `ImportSource.open` */
+export function autoVacuumModeOfFile(sourcePath: string): AutoVacuumMode {
+  using source = ImportSource.open(sourcePath, { content: false });
+  return source.pragma('auto_vacuum') as AutoVacuumMode;
+}
+
+/** Whether a file has the default page size, which limits assume. */
+export function hasDefaultPageSize(db: DatabaseSync): boolean {
+  return db.prepare('PRAGMA page_size').get()?.['page_size'] === pageBytes;
 }
 
 function normalizeCopy(filePath: string): void {
   using db = openDatabaseFile(filePath, { defensive: false });
   removeInternalTables(db);
-  if (!hasDefaultPageLayout(db)) {
-    db.exec(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
+  if (!hasDefaultPageSize(db)) {
+    db.exec(`PRAGMA page_size = ${pageBytes}`);
     compactFile(db);
   }
 }

@@ -4,139 +4,235 @@
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { isPragmaValueOn, type PragmaCall, parsePragma, pragmaOf, quoteString } from '../../sql-text/interface.ts';
-import type { Statement, StatementResult, TransactionPragmas } from '../driver/types.ts';
+import type { AutoVacuumMode, Statement, StatementResult, TransactionPragmas } from '../driver/types.ts';
+import { autoVacuumModeOf } from '../files/auto-vacuum.ts';
+import {
+  type CheckpointMode,
+  type CheckpointResult,
+  highestPageCount,
+  walSizeLimitBytes,
+} from '../files/database-file.ts';
 
-/** Pragmas that only read, with or without an argument. */
-const readOnlyPragmas = new Set([
-  'collation_list',
-  'compile_options',
-  'data_version',
-  'database_list',
-  'foreign_key_check',
-  'foreign_key_list',
-  'freelist_count',
-  'function_list',
-  'index_info',
-  'index_list',
-  'index_xinfo',
-  'integrity_check',
-  'module_list',
-  'page_count',
-  'pragma_list',
-  'quick_check',
-  'table_info',
-  'table_list',
-  'table_xinfo',
-]);
+/**
+ * What happens to a pragma.
+ * - `query` only reads the content, and `status` only the state of the connection or the file.
+ * - `stored` writes to the content, so it runs on the writer.
+ * - `file` is maintenance of the file, which the writer does and may log; see `WriterPragmas` and `PrimaryRole`.
+ * - `client` is stored for one client, and travels with its requests; see `ConnectionSettings`.
+ * - `tuning` is accepted, and keeps its value: another one would change only speed, memory use, or durability that the log provides.
+ * - `fixed` is refused unless it has its default value, because another one would change results.
+ */
+interface PragmaRule {
+  readonly kind: 'query' | 'status' | 'stored' | 'file' | 'client' | 'tuning' | 'fixed';
+  /** Whether SQLite returns the value when it is set. */
+  readonly answers?: true;
+  /** Whether it acts without an argument, instead of reading a value. */
+  readonly isCommand?: true;
+  /** Whether each schema has its own value, so that `temp.` names another one. */
+  readonly isOfSchema?: true;
+  /** For `fixed`: whether an argument is the default value. Default: it means "off". */
+  readonly isDefault?: (argument: string) => boolean;
+  /** For `fixed`: what to do instead. */
+  readonly hint?: string;
+}
 
-/** Pragmas that the writer sets for one client's transaction. Readers ignore them, since they write nothing. */
-const clientScopedPragmas = new Set(['defer_foreign_keys', 'foreign_keys', 'legacy_alter_table']);
+const query: PragmaRule = { kind: 'query' };
+const status: PragmaRule = { kind: 'status' };
+const tuning: PragmaRule = { kind: 'tuning' };
+const answeringTuning: PragmaRule = { kind: 'tuning', answers: true };
+const never = () => false;
+
+/** Every pragma of SQLite. A test compares the names with `PRAGMA pragma_list`. */
+export const pragmaRules: ReadonlyMap<string, PragmaRule> = new Map(
+  Object.entries<PragmaRule>({
+    analysis_limit: answeringTuning,
+    application_id: { kind: 'stored', isOfSchema: true },
+    auto_vacuum: { kind: 'file', isOfSchema: true },
+    automatic_index: tuning,
+    busy_timeout: answeringTuning,
+    cache_size: tuning,
+    cache_spill: tuning,
+    case_sensitive_like: {
+      kind: 'fixed',
+      hint: 'It would change LIKE for other clients. Use GLOB, or compare with = and substr().',
+    },
+    // This only finds a damaged page earlier.
+    cell_size_check: tuning,
+    checkpoint_fullfsync: tuning,
+    collation_list: query,
+    compile_options: query,
+    count_changes: { kind: 'fixed', hint: 'The result of a statement already includes the number of changes.' },
+    data_store_directory: { kind: 'fixed', isDefault: never, hint: 'Use absolute paths.' },
+    data_version: status,
+    database_list: status,
+    default_cache_size: tuning,
+    defer_foreign_keys: { kind: 'client' },
+    empty_result_callbacks: { kind: 'fixed', hint: 'A result without rows has its columns anyway.' },
+    encoding: {
+      kind: 'fixed',
+      isDefault: (argument) => /^utf-?8$/i.test(argument),
+      hint: 'Text is always stored as UTF-8, which sorts differently from UTF-16. Remove the pragma.',
+    },
+    foreign_key_check: query,
+    foreign_key_list: query,
+    foreign_keys: { kind: 'client' },
+    freelist_count: status,
+    full_column_names: { kind: 'fixed', hint: 'Name the columns of a query with AS.' },
+    fullfsync: tuning,
+    function_list: query,
+    hard_heap_limit: {
+      kind: 'fixed',
+      answers: true,
+      isDefault: (argument) => integerOf(argument) <= 0,
+      hint: 'It would also limit replication and other databases. Use soft_heap_limit, or the limits in docs/options.md.',
+    },
+    ignore_check_constraints: {
+      kind: 'fixed',
+      hint: 'CHECK constraints are always enforced. Drop the constraint, or fix the rows.',
+    },
+    incremental_vacuum: { kind: 'file', isCommand: true, isOfSchema: true },
+    index_info: query,
+    index_list: query,
+    index_xinfo: query,
+    integrity_check: query,
+    journal_mode: answeringTuning,
+    journal_size_limit: { kind: 'client', answers: true, isOfSchema: true },
+    legacy_alter_table: { kind: 'client' },
+    lock_proxy_file: { kind: 'fixed', isDefault: never, hint: 'Keep the database on a local disk.' },
+    // As in SQLite, the answer tells whether the mode has changed. Only the drop-ins have a file of their own to lock.
+    locking_mode: answeringTuning,
+    max_page_count: { kind: 'client', answers: true, isOfSchema: true },
+    mmap_size: answeringTuning,
+    module_list: query,
+    optimize: { kind: 'stored', isCommand: true },
+    page_count: status,
+    page_size: tuning,
+    pragma_list: query,
+    query_only: { kind: 'fixed', hint: 'Connect with a read-only user or token.' },
+    quick_check: query,
+    // This affects only connections with a shared cache.
+    read_uncommitted: tuning,
+    recursive_triggers: { kind: 'fixed', hint: 'Replicated databases do not support recursive triggers.' },
+    reverse_unordered_selects: {
+      kind: 'fixed',
+      hint: 'It would change the order of rows for other clients. Use it in tests with a database in memory.',
+    },
+    schema_version: { kind: 'fixed', isDefault: never, hint: 'Keep the version of your schema in user_version.' },
+    secure_delete: {
+      kind: 'fixed',
+      answers: true,
+      isDefault: (argument) => !isPragmaValueOn(argument) && argument.toLowerCase() !== 'fast',
+      hint: 'The transaction log keeps deleted values for a while. Encrypt the disk to protect them.',
+    },
+    short_column_names: { kind: 'fixed', isDefault: isPragmaValueOn, hint: 'Name the columns of a query with AS.' },
+    shrink_memory: { kind: 'tuning', isCommand: true },
+    soft_heap_limit: answeringTuning,
+    synchronous: tuning,
+    table_info: query,
+    table_list: query,
+    table_xinfo: query,
+    temp_store: tuning,
+    temp_store_directory: { kind: 'fixed', isDefault: never, hint: 'Set the variable SQLITE_TMPDIR instead.' },
+    threads: answeringTuning,
+    trusted_schema: { kind: 'client' },
+    user_version: { kind: 'stored', isOfSchema: true },
+    wal_autocheckpoint: answeringTuning,
+    wal_checkpoint: { kind: 'file', isCommand: true, isOfSchema: true },
+    writable_schema: { kind: 'fixed', hint: 'Change the schema with CREATE, ALTER and DROP instead.' },
+  }),
+);
 
 /** Switches the triggers of the schema off for the rest of a transaction. Only in a database with several primaries. */
 export const triggersPragma = 'quorate_triggers';
 
-/** Pragmas that write to the database file, so they run on the writer. */
-const persistentPragmas = new Set(['application_id', 'optimize', 'user_version']);
-
-/**
- * Accepted and ignored: they tune a connection that clients share, request durability that the transaction log already provides,
- * or have no effect on an existing database.
- */
-const ignoredPragmas = new Set([
-  'auto_vacuum',
-  'automatic_index',
-  'cache_size',
-  'cache_spill',
-  'cell_size_check',
-  'checkpoint_fullfsync',
-  'default_cache_size',
-  'encoding',
-  'fullfsync',
-  'incremental_vacuum',
-  'page_size',
-  'read_uncommitted',
-  'reverse_unordered_selects',
-  'shrink_memory',
-  'synchronous',
-  'temp_store',
-  'trusted_schema',
-]);
-
-/** Pragmas whose argument is ignored. They run without it, so that the client gets their current value. */
-const reportOnlyPragmas = new Set([
-  'analysis_limit',
-  'busy_timeout',
-  'hard_heap_limit',
-  'journal_mode',
-  'journal_size_limit',
-  'locking_mode',
-  'max_page_count',
-  'mmap_size',
-  'soft_heap_limit',
-  'threads',
-  'wal_autocheckpoint',
-]);
-
-/** Settings that would change the behaviour or results of statements, with a hint why they keep their default value. */
-const fixedPragmaHints: Readonly<Record<string, string>> = {
-  case_sensitive_like: 'It would change LIKE for other clients. Use GLOB, or compare with = and substr().',
-  count_changes: 'The result of a statement already includes the number of changes.',
-  full_column_names: 'Name the columns of a query with AS.',
-  ignore_check_constraints: 'CHECK constraints are always enforced. Drop the constraint, or fix the rows.',
-  query_only: 'Connect with a read-only user or token.',
-  recursive_triggers: 'Replicated databases do not support recursive triggers.',
-  secure_delete: 'The transaction log keeps deleted values for a while. Encrypt the disk to protect them.',
-  writable_schema: 'Change the schema with CREATE, ALTER and DROP instead.',
-};
-
-/** Deprecated settings, which can only be read. */
-const deprecatedPragmas = new Set(['empty_result_callbacks', 'short_column_names', 'temp_store_directory']);
+/** Those pragmas of a client that the writer runs as they are, inside its transaction. */
+const transactionPragmas: ReadonlySet<string> = new Set(['defer_foreign_keys', 'legacy_alter_table']);
 
 /** A statement without effect, because SQLite ignores unknown pragmas. */
-const noOpSql = 'PRAGMA _quorate_ignored';
+export const noOpSql = 'PRAGMA _quorate_ignored';
+
+/** A statement with the result of a pragma that has this value. */
+export function answerSql(name: string, value: number | bigint): string {
+  return `SELECT ${value} AS ${name}`;
+}
+
+/** The integer at the start of an argument, which SQLite also accepts in hexadecimal; 0 if there is none. */
+export function integerOf(argument: string): number {
+  const value = Number.parseInt(argument, /^0x/i.test(argument) ? 16 : 10) || 0;
+  return Math.max(-Number.MAX_SAFE_INTEGER, Math.min(value, Number.MAX_SAFE_INTEGER));
+}
+
+/** Whether a pragma applies to the database, and not to TEMP tables or a schema that does not exist. */
+export function isAboutMainFile({ name, schema = 'main' }: PragmaCall): boolean {
+  return schema === 'main' || (schema === 'temp' && pragmaRules.get(name)?.isOfSchema !== true);
+}
 
 /** Whether a pragma changes neither content nor settings. */
 export function isReadPragma({ name, argument }: PragmaCall): boolean {
-  return readOnlyPragmas.has(name) || argument === null;
+  const kind = pragmaRules.get(name)?.kind;
+  return kind === 'query' || kind === 'status' || (argument === null && name !== 'incremental_vacuum');
 }
-
-/** Read-only pragmas about the connection or the file, not about the content. */
-const connectionPragmas = new Set(['data_version', 'database_list', 'freelist_count', 'page_count', 'wal_checkpoint']);
 
 /** Whether the answer of a pragma depends on the content of the database. */
 export function isContentPragma({ name }: PragmaCall): boolean {
-  const others = [connectionPragmas, deprecatedPragmas, clientScopedPragmas, ignoredPragmas, reportOnlyPragmas];
-  return !Object.hasOwn(fixedPragmaHints, name) && !others.some((names) => names.has(name));
+  const kind = pragmaRules.get(name)?.kind;
+  return kind === undefined || kind === 'query' || kind === 'stored' || name === 'schema_version';
 }
 
 /**
- * The statement to run for a client's pragma; one without effect for an ignored setting.
+ * The statement to run for a client's pragma; one without effect for a setting that is ignored, or kept elsewhere.
  * @param writes whether it runs on the connection that writes
+ * @throws QuorateError UNSUPPORTED_STATEMENT
  */
 export function pragmaToRun(sql: string, { writes }: { readonly writes: boolean }): string {
   const call = parsePragma(sql);
-  if (call === undefined) {
+  const rule = call && pragmaRules.get(call.name);
+  // SQLite or the authorizer reports what is wrong.
+  if (call === undefined || rule === undefined || !['main', 'temp'].includes(call.schema ?? 'main')) {
     return sql;
   }
   const { name, argument } = call;
-  if (name === 'wal_checkpoint') {
-    return 'SELECT 0 AS busy, 0 AS log, 0 AS checkpointed';
-  }
   if (name === 'database_list') {
     return "SELECT seq, name, '' AS file FROM pragma_database_list";
   }
   if (name === 'table_list') {
     return tableListSql(call);
   }
-  if (reportOnlyPragmas.has(name)) {
-    return `PRAGMA ${name}`;
+  const onlyReads = argument === null && rule.isCommand !== true;
+  return onlyReads ? sql : (replacementOf(call, rule, { writes }) ?? sql);
+}
+
+/** What runs instead of a pragma that would change something; undefined if it runs, or the authorizer refuses it. */
+function replacementOf(
+  call: PragmaCall,
+  rule: PragmaRule,
+  { writes }: { readonly writes: boolean },
+): string | undefined {
+  const { name, argument } = call;
+  if (!isAboutMainFile(call) && (rule.kind === 'stored' || name === 'max_page_count')) {
+    throw unsupportedPragma(`temp.${name}`, argument, 'Clients share the temp schema, so it keeps its settings.');
   }
-  const changesSetting = argument !== null || name === 'incremental_vacuum' || name === 'shrink_memory';
-  const isIgnored =
-    ignoredPragmas.has(name) ||
-    setsFixedPragmaToDefault(call) ||
-    (clientScopedPragmas.has(name) && (!writes || name === 'foreign_keys'));
-  return changesSetting && isIgnored ? noOpSql : sql;
+  // The writer has done the maintenance of its file before, unless the statement is only described.
+  const isDone = rule.kind === 'file' && (writes || !isAboutMainFile(call));
+  if (isDone && name === 'wal_checkpoint') {
+    return checkpointAnswerSql({ complete: true, walPages: -1, checkpointedPages: -1 });
+  }
+  const isKeptElsewhere = rule.kind === 'client' && !(writes && transactionPragmas.has(name));
+  if (isDone || isKeptElsewhere || keepsItsValue(rule, argument ?? '')) {
+    return rule.answers === true ? `PRAGMA ${name}` : noOpSql;
+  }
+  return undefined;
+}
+
+/** A statement with the result of `PRAGMA wal_checkpoint`. `busy` is 0 only if the file has all commits. */
+export function checkpointAnswerSql({ complete, walPages, checkpointedPages }: CheckpointResult): string {
+  return `SELECT ${Number(!complete)} AS busy, ${walPages} AS log, ${checkpointedPages} AS checkpointed`;
+}
+
+/** SQLite takes an unknown mode for PASSIVE. FULL differs from that only by waiting, which would stop all clients. */
+export function checkpointModeOf({ argument }: PragmaCall): CheckpointMode {
+  const mode = argument?.toLowerCase();
+  return mode === 'noop' || mode === 'restart' || mode === 'truncate' ? mode : 'passive';
 }
 
 /** `PRAGMA schema.table_list(table)` without Quorate's internal tables. */
@@ -149,13 +245,12 @@ function tableListSql({ schema, argument: table }: PragmaCall): string {
   return `SELECT * FROM pragma_table_list WHERE ${conditions.filter((condition) => condition !== undefined).join(' AND ')}`;
 }
 
-/** Whether a fixed setting is set to the value that it already has. */
-function setsFixedPragmaToDefault({ name, argument }: PragmaCall): boolean {
-  return Object.hasOwn(fixedPragmaHints, name) && isOff(argument);
-}
-
-function isOff(argument: string | null): boolean {
-  return /^(0|off|no|false|reset)$/i.test(argument ?? '');
+/** Whether a setting is accepted without effect. */
+function keepsItsValue(
+  { kind, isDefault = (value) => !isPragmaValueOn(value) }: PragmaRule,
+  argument: string,
+): boolean {
+  return kind === 'tuning' || (kind === 'fixed' && isDefault(argument));
 }
 
 /**
@@ -164,37 +259,39 @@ function isOff(argument: string | null): boolean {
  */
 export function pragmaRefusal(call: PragmaCall, { isMultiPrimary = false } = {}): QuorateError | undefined {
   const { name, argument } = call;
-  const disablesTriggers = isMultiPrimary && name === triggersPragma && isOff(argument);
-  return disablesTriggers || persistentPragmas.has(name) || (clientScopedPragmas.has(name) && name !== 'foreign_keys')
+  const disablesTriggers = isMultiPrimary && name === triggersPragma && /^(0|off|no|false)$/i.test(argument ?? '');
+  return disablesTriggers || pragmaRules.get(name)?.kind === 'stored' || transactionPragmas.has(name)
     ? undefined
     : readPragmaRefusal(call);
 }
 
 /** The error for a pragma on a read-only connection, or undefined if it is allowed. */
-export function readPragmaRefusal(call: PragmaCall): QuorateError | undefined {
-  const { name, argument } = call;
-  if (readOnlyPragmas.has(name) || `PRAGMA ${name}` === noOpSql || (argument === null && isReadableSetting(name))) {
+export function readPragmaRefusal({ name, argument }: PragmaCall): QuorateError | undefined {
+  const rule = pragmaRules.get(name);
+  const readsValue = rule !== undefined && argument === null && rule.isCommand !== true;
+  if (readsValue || rule?.kind === 'query' || rule?.kind === 'status' || `PRAGMA ${name}` === noOpSql) {
     return undefined;
   }
+  return unsupportedPragma(name, argument, rule?.hint ?? 'docs/clients.md lists the supported pragmas.');
+}
+
+function unsupportedPragma(name: string, argument: string | null, hint: string): QuorateError {
   const pragmaText = argument === null ? name : `${name} = ${argument}`;
   return new QuorateError('UNSUPPORTED_STATEMENT', `PRAGMA ${pragmaText} is not allowed`, {
-    hint: Object.hasOwn(fixedPragmaHints, name)
-      ? fixedPragmaHints[name]
-      : 'docs/clients.md lists the supported pragmas.',
+    hint,
     details: { pragma: name },
   });
 }
 
-/** Whether the value of a setting can be read; `optimize` writes. */
-function isReadableSetting(name: string): boolean {
-  const settings = [clientScopedPragmas, deprecatedPragmas, ignoredPragmas, reportOnlyPragmas];
-  const isStored = name === 'schema_version' || (persistentPragmas.has(name) && name !== 'optimize');
-  return isStored || Object.hasOwn(fixedPragmaHints, name) || settings.some((names) => names.has(name));
+/** Whether a pragma is maintenance of the database file, which only the writer can do. */
+export function isFileMaintenance(call: PragmaCall): boolean {
+  const rule = pragmaRules.get(call.name);
+  return rule?.kind === 'file' && (call.argument !== null || rule.isCommand === true) && isAboutMainFile(call);
 }
 
-/** Whether `ConnectionSettings` stores this pragma for the client's later transactions. */
-export function isClientScopedPragma({ name }: PragmaCall): boolean {
-  return clientScopedPragmas.has(name);
+/** Whether `ConnectionSettings` stores this pragma for the client's later transactions, and answers it. */
+export function isClientScopedPragma(call: PragmaCall): boolean {
+  return pragmaRules.get(call.name)?.kind === 'client' && isAboutMainFile(call);
 }
 
 /**
@@ -232,14 +329,21 @@ const foreignKeysIgnoredWarning =
 const tempStoreIgnoredWarning =
   'PRAGMA temp_store = MEMORY has no effect: temporary files are in SQLITE_TMPDIR or the temporary folder of the system, or else in the data directory.';
 
-/** Many programs set `temp_store` on every connection, so each thread warns only once. */
-let hasWarnedOfTempStore = false;
+const lockingModeIgnoredWarning =
+  'PRAGMA locking_mode = EXCLUSIVE has no effect, because clients share the database. To keep other writers out, use BEGIN IMMEDIATE.';
+
+/** Many programs set these pragmas on every connection, so each thread gives a warning only once. */
+const givenWarnings = new Set<string>();
 
 /** The pragmas of one client. Clients share the writer's connection, which sets them for each transaction. */
 export class ConnectionSettings {
   #foreignKeys: boolean;
   #legacyAlterTable: boolean;
   #deferForeignKeys: boolean;
+  #trustedSchema: boolean;
+  #maxPageCount: number;
+  #journalSizeLimit: number;
+  #autoVacuum: AutoVacuumMode | undefined;
   readonly #warn: (message: string) => void;
 
   /**
@@ -251,10 +355,30 @@ export class ConnectionSettings {
     this.#foreignKeys = pragmas.foreignKeys ?? true;
     this.#legacyAlterTable = pragmas.legacyAlterTable ?? false;
     this.#deferForeignKeys = pragmas.deferForeignKeys ?? false;
+    this.#trustedSchema = pragmas.trustedSchema ?? true;
+    this.#maxPageCount = pragmas.maxPageCount ?? highestPageCount;
+    this.#journalSizeLimit = pragmas.journalSizeLimit ?? -1;
+    this.#autoVacuum = pragmas.autoVacuum;
   }
 
   get isDefault(): boolean {
-    return this.#foreignKeys && !this.#legacyAlterTable && !this.#deferForeignKeys;
+    const hasDefaultRules = this.#foreignKeys && !this.#legacyAlterTable && !this.#deferForeignKeys;
+    const hasLimits = this.#maxPageCount < highestPageCount || this.#limitsWal;
+    return hasDefaultRules && !hasLimits && this.#trustedSchema && this.#autoVacuum === undefined;
+  }
+
+  /** The writer keeps to a limit of its own anyway. */
+  get #limitsWal(): boolean {
+    return this.#journalSizeLimit >= 0 && this.#journalSizeLimit < walSizeLimitBytes;
+  }
+
+  get trustsSchema(): boolean {
+    return this.#trustedSchema;
+  }
+
+  /** A query with the settings that a reader needs, if other clients share it. */
+  forSharedReader(statement: Statement): Statement {
+    return this.#trustedSchema ? statement : { ...statement, distrustsSchema: true };
   }
 
   /** Pragmas for the next transaction of this client; undefined for the defaults. */
@@ -265,7 +389,19 @@ export class ConnectionSettings {
           foreignKeys: this.#foreignKeys,
           legacyAlterTable: this.#legacyAlterTable,
           deferForeignKeys: this.#deferForeignKeys,
+          ...(this.#trustedSchema ? {} : { trustedSchema: false }),
+          ...(this.#maxPageCount < highestPageCount ? { maxPageCount: this.#maxPageCount } : {}),
+          ...(this.#limitsWal ? { journalSizeLimit: this.#journalSizeLimit } : {}),
+          ...(this.#autoVacuum === undefined ? {} : { autoVacuum: this.#autoVacuum }),
         };
+  }
+
+  /** Returns the pragmas with which a whole transaction begins, and applies its own. */
+  takePragmasFor(statements: readonly Statement[]): TransactionPragmas | undefined {
+    const { pragmas } = this;
+    this.applyPragmasOf(statements);
+    // This tells the writer that a mode which these statements set is kept for a later VACUUM.
+    return this.#autoVacuum === undefined ? pragmas : { ...pragmas, autoVacuum: this.#autoVacuum };
   }
 
   /** Applies the pragmas of a whole transaction. Those before its first and after its last statement count as outside it. */
@@ -287,11 +423,12 @@ export class ConnectionSettings {
   }
 
   /** Stores the value of a pragma. Like SQLite, it ignores `foreign_keys` inside a transaction. */
-  set({ name, argument }: PragmaCall, { inTransaction }: { readonly inTransaction: boolean }): void {
-    if (argument === null) {
+  set(call: PragmaCall, { inTransaction }: { readonly inTransaction: boolean }): void {
+    const { name, argument } = call;
+    if (argument === null || !isAboutMainFile(call)) {
       return;
     }
-    this.warnIfIgnored({ name, argument });
+    this.warnIfIgnored(call);
     if (name === 'foreign_keys' && !inTransaction) {
       this.#foreignKeys = isPragmaValueOn(argument);
     } else if (name === 'foreign_keys' && this.#foreignKeys && !isPragmaValueOn(argument)) {
@@ -300,32 +437,49 @@ export class ConnectionSettings {
       this.#legacyAlterTable = isPragmaValueOn(argument);
     } else if (name === 'defer_foreign_keys' && !inTransaction) {
       this.#deferForeignKeys = isPragmaValueOn(argument);
+    } else if (name === 'trusted_schema') {
+      this.#trustedSchema = isPragmaValueOn(argument);
+    } else if (name === 'max_page_count' && integerOf(argument) > 0) {
+      this.#maxPageCount = Math.min(integerOf(argument), highestPageCount);
+    } else if (name === 'journal_size_limit') {
+      this.#journalSizeLimit = Math.max(-1, integerOf(argument));
+    } else if (name === 'auto_vacuum') {
+      this.#autoVacuum = autoVacuumModeOf(argument);
     }
+  }
+
+  /** Raises `max_page_count` to the pages that the database has, as SQLite does when it is set. */
+  allowPages(pageCount: number): void {
+    this.#maxPageCount = Math.max(this.#maxPageCount, pageCount);
   }
 
   /** Warns of an ignored pragma on which a program may rely. */
   warnIfIgnored(call: PragmaCall | undefined): void {
-    if (call?.name === 'temp_store' && /^(2|memory)$/i.test(call.argument ?? '') && !hasWarnedOfTempStore) {
-      hasWarnedOfTempStore = true;
-      this.#warn(tempStoreIgnoredWarning);
+    const warning = call && warningAbout(call);
+    if (warning !== undefined && !givenWarnings.has(warning)) {
+      givenWarnings.add(warning);
+      this.#warn(warning);
     }
   }
 
   /** The value of a pragma, as SQLite returns it. */
   valueOf(name: string): bigint {
-    const values = new Map([
-      ['foreign_keys', this.#foreignKeys],
-      ['legacy_alter_table', this.#legacyAlterTable],
-      ['defer_foreign_keys', this.#deferForeignKeys],
-    ]);
-    return values.get(name) === true ? 1n : 0n;
+    const values: Readonly<Record<string, boolean | number>> = {
+      foreign_keys: this.#foreignKeys,
+      legacy_alter_table: this.#legacyAlterTable,
+      defer_foreign_keys: this.#deferForeignKeys,
+      trusted_schema: this.#trustedSchema,
+      max_page_count: this.#maxPageCount,
+      journal_size_limit: this.#journalSizeLimit,
+    };
+    return BigInt(values[name] ?? 0);
   }
 
   /** SQLite's answer to one of these pragmas outside a transaction, without running a statement. */
-  resultOfPragma({ name, argument }: PragmaCall): StatementResult {
+  resultOfPragma(call: PragmaCall): StatementResult {
     const result = { changes: 0, lastInsertRowid: 0n };
-    return argument === null
-      ? { ...result, columns: [name], columnTypes: [null], rows: [[this.valueOf(name)]] }
+    return returnsValue(call)
+      ? { ...result, columns: [call.name], columnTypes: [null], rows: [[this.valueOf(call.name)]] }
       : { ...result, columns: [], columnTypes: [], rows: [] };
   }
 
@@ -333,4 +487,16 @@ export class ConnectionSettings {
   transactionEnded(): void {
     this.#deferForeignKeys = false;
   }
+}
+
+/** Whether the result of a setting is its value. */
+export function returnsValue({ name, argument }: PragmaCall): boolean {
+  return argument === null || pragmaRules.get(name)?.answers === true;
+}
+
+function warningAbout({ name, argument }: PragmaCall): string | undefined {
+  if (name === 'locking_mode' && argument?.toLowerCase() === 'exclusive') {
+    return lockingModeIgnoredWarning;
+  }
+  return name === 'temp_store' && /^(2|memory)$/i.test(argument ?? '') ? tempStoreIgnoredWarning : undefined;
 }

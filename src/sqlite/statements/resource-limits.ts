@@ -3,12 +3,13 @@
  * may exhaust memory or disk for others (invariant I11).
  */
 
-import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { BoundedCache, isFastPathOn } from '../../runtime/interface.ts';
 import { firstKeyword, quoteIdentifier } from '../../sql-text/interface.ts';
 import { resultCodeOf } from '../driver/sqlite-errors.ts';
 import type { StatementKind } from '../driver/types.ts';
+import { highestPageCount } from '../files/database-file.ts';
 import type { PrimaryOptions } from '../files/primary-options.ts';
 import type { TableCatalogue } from '../tables/table-catalogue.ts';
 import { internalFunctionNames } from './internal-functions.ts';
@@ -246,53 +247,61 @@ const resultOperandByOpcode: Readonly<Record<string, 0 | 1 | 2>> = {
 /** https://www.sqlite.org/rescode.html#full */
 const sqliteFull = 13;
 
-/** SQLite's own limit, https://www.sqlite.org/limits.html */
-const maxPages = 4_294_967_294;
-
 /**
- * Limits the size of the file for statements of clients. Those that need no new pages still work, such as DELETE. What Quorate itself
- * writes is not limited: without it, no transaction could commit, and no replica could be promoted.
+ * Limits the size of the file for statements of clients, by the limit of the database and their own `max_page_count`. Those that need no
+ * new pages still work, such as DELETE. What Quorate itself writes is not limited: without it, no transaction could commit after it was
+ * logged, and no replica could be promoted.
  */
 export class DatabaseSizeLimit {
-  readonly #maxBytes: number;
-  readonly #setMaxPages: Readonly<Record<'limited' | 'unlimited', StatementSync>>;
-  #isLimited = false;
+  readonly #db: DatabaseSync;
+  readonly #maxBytes: number | undefined;
+  readonly #pagesOfDatabase: number;
+  /** The limit that SQLite has now. */
+  #pages = highestPageCount;
 
-  constructor(db: DatabaseSync, maxBytes: number) {
+  /** @param maxBytes the limit of the database; 0 or undefined for none */
+  constructor(db: DatabaseSync, maxBytes: number | undefined) {
+    this.#db = db;
     this.#maxBytes = maxBytes;
-    const [pageBytes] = Object.values(db.prepare('PRAGMA page_size').get() ?? {});
-    const pages = Math.max(1, Math.floor(maxBytes / Number(pageBytes)));
-    this.#setMaxPages = {
-      limited: db.prepare(`PRAGMA max_page_count = ${pages}`),
-      unlimited: db.prepare(`PRAGMA max_page_count = ${maxPages}`),
-    };
+    const pageBytes = () => Number(db.prepare('PRAGMA page_size').get()?.['page_size']);
+    this.#pagesOfDatabase = maxBytes ? Math.max(1, Math.floor(maxBytes / pageBytes())) : highestPageCount;
   }
 
   /** Call this before statements of a client. */
-  enable(): void {
-    this.#isLimited = true;
-    this.#setMaxPages.limited.get();
+  enable(pagesOfClient = highestPageCount): void {
+    this.#set(Math.min(this.#pagesOfDatabase, pagesOfClient));
   }
 
   /** Call this before other writes. */
   disable(): void {
-    if (this.#isLimited) {
-      this.#isLimited = false;
-      this.#setMaxPages.unlimited.get();
+    this.#set(highestPageCount);
+  }
+
+  #set(pages: number): void {
+    if (pages !== this.#pages) {
+      this.#db.exec(`PRAGMA main.max_page_count = ${pages}`);
+      this.#pages = pages;
     }
   }
 
   /**
-   * Converts SQLITE_FULL to DATABASE_FULL while the limit is set. A full disk gives the same code, but the check of free disk
+   * Converts SQLITE_FULL to DATABASE_FULL while a limit is set. A full disk gives the same code, but the check of free disk
    * space notices it earlier.
    */
   translateError(error: unknown): unknown {
-    if (!this.#isLimited || resultCodeOf(error) !== sqliteFull) {
+    if (this.#pages === highestPageCount || resultCodeOf(error) !== sqliteFull) {
       return error;
+    }
+    if (this.#pages < this.#pagesOfDatabase) {
+      return new QuorateError('DATABASE_FULL', 'database or disk is full', {
+        cause: error,
+        hint: `This connection has set PRAGMA max_page_count = ${this.#pages}. Delete rows, or raise it.`,
+        details: { sqliteErrorNumber: sqliteFull, limitPages: this.#pages },
+      });
     }
     return new QuorateError('DATABASE_FULL', `the database has reached its maximum size of ${this.#maxBytes} bytes`, {
       cause: error,
-      details: { limitBytes: this.#maxBytes },
+      details: { limitBytes: this.#maxBytes ?? 0 },
     });
   }
 }

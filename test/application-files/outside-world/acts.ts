@@ -97,7 +97,7 @@ export const acts: Readonly<Record<string, Act>> = {
   "a script reads another program's open file": harmless(async (world) => {
     const other = world.newPath();
     using owner = new DatabaseSync(other);
-    owner.exec(`PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL; ${insert('a')}`);
+    owner.exec(`PRAGMA page_size = 1024; PRAGMA journal_mode = WAL; ${insert('a')}`);
     await runScript(world, printNotes(other, '{ readonly: true }'), { QUORATE_BACKUP_TO: `file://${world.newPath()}` });
     owner.exec(insert('b'));
     assert.equal(shell(other, selectNotes), 'a,b');

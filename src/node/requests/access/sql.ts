@@ -38,7 +38,9 @@ export async function executeSql(access: DatabaseAccess, request: SqlRequest): P
   await access.waitForPosition(request.waitFor, request.signal, timeoutMs);
   if (statements.every(({ sql }) => readKeyword.test(sql))) {
     try {
-      return await access.read(statements, { signal: request.signal, timeoutMs, bigint: request.bigint });
+      const distrustsSchema = request.pragmas?.trustedSchema === false;
+      const reads = distrustsSchema ? statements.map((statement) => ({ ...statement, distrustsSchema })) : statements;
+      return await access.read(reads, { signal: request.signal, timeoutMs, bigint: request.bigint });
     } catch (error) {
       // A statement writes after all, such as WITH … INSERT.
       if (!isQuorateError(error) || error.code !== 'READ_ONLY_QUERY') {

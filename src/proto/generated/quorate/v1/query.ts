@@ -76,7 +76,25 @@ export interface SqlStatement {
   /** Store whole numbers of type `real` as REAL, too. */
   exactNumbers: boolean;
   /** Those of the client's connection. Default: as the earlier statements of the transaction have left them; unknown until one sets them. */
-  counters?: ConnectionCounters | undefined;
+  counters?:
+    | ConnectionCounters
+    | undefined;
+  /** For a read: the client has set PRAGMA trusted_schema = OFF. Earlier versions ignore this. */
+  distrustsSchema?: boolean | undefined;
+}
+
+/** Further pragmas of a client's connection; each is absent for its default. Earlier versions ignore them. */
+export interface ConnectionPragmas {
+  trustedSchema?: boolean | undefined;
+  maxPageCount?:
+    | number
+    | undefined;
+  /** In bytes. */
+  journalSizeLimit?:
+    | number
+    | undefined;
+  /** The mode that a VACUUM gives the file: 0 for NONE, 1 for FULL, 2 for INCREMENTAL. */
+  autoVacuum?: number | undefined;
 }
 
 /** What changes(), total_changes() and last_insert_rowid() return for one client. Earlier versions ignore them, and return none. */
@@ -136,8 +154,9 @@ export interface ExecuteRequest {
     | ProxiedRead
     | undefined;
   /** A random text with which Activity.Stop can stop this write. Unlike cancelling the call, that tells whether it has committed. */
-  stopToken?:
-    | string
+  stopToken?: string | undefined;
+  furtherPragmas?:
+    | ConnectionPragmas
     | undefined;
   /** A name in double quotes that matches no column is an error instead of a string. Earlier versions ignore this. */
   doubleQuotedStringsOff?: boolean | undefined;
@@ -229,8 +248,9 @@ export interface TransactionBegin {
     | ProxiedRead
     | undefined;
   /** As in ExecuteRequest, for each statement of the transaction. */
-  stopToken?:
-    | string
+  stopToken?: string | undefined;
+  furtherPragmas?:
+    | ConnectionPragmas
     | undefined;
   /** As in ExecuteRequest. */
   doubleQuotedStringsOff?: boolean | undefined;
@@ -643,7 +663,7 @@ export const NamedValue: MessageFns<NamedValue> = {
 };
 
 function createBaseSqlStatement(): SqlStatement {
-  return { sql: "", positional: [], named: [], exactNumbers: false, counters: undefined };
+  return { sql: "", positional: [], named: [], exactNumbers: false, counters: undefined, distrustsSchema: undefined };
 }
 
 export const SqlStatement: MessageFns<SqlStatement> = {
@@ -662,6 +682,9 @@ export const SqlStatement: MessageFns<SqlStatement> = {
     }
     if (message.counters !== undefined) {
       ConnectionCounters.encode(message.counters, writer.uint32(42).fork()).join();
+    }
+    if (message.distrustsSchema !== undefined) {
+      writer.uint32(48).bool(message.distrustsSchema);
     }
     return writer;
   },
@@ -719,6 +742,14 @@ export const SqlStatement: MessageFns<SqlStatement> = {
             message.counters = ConnectionCounters.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.distrustsSchema = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -744,6 +775,115 @@ export const SqlStatement: MessageFns<SqlStatement> = {
         ? globalThis.Boolean(object.exact_numbers)
         : false,
       counters: isSet(object.counters) ? ConnectionCounters.fromJSON(object.counters) : undefined,
+      distrustsSchema: isSet(object.distrustsSchema)
+        ? globalThis.Boolean(object.distrustsSchema)
+        : isSet(object.distrusts_schema)
+        ? globalThis.Boolean(object.distrusts_schema)
+        : undefined,
+    };
+  },
+};
+
+function createBaseConnectionPragmas(): ConnectionPragmas {
+  return { trustedSchema: undefined, maxPageCount: undefined, journalSizeLimit: undefined, autoVacuum: undefined };
+}
+
+export const ConnectionPragmas: MessageFns<ConnectionPragmas> = {
+  encode(message: ConnectionPragmas, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.trustedSchema !== undefined) {
+      writer.uint32(8).bool(message.trustedSchema);
+    }
+    if (message.maxPageCount !== undefined) {
+      writer.uint32(16).uint32(message.maxPageCount);
+    }
+    if (message.journalSizeLimit !== undefined) {
+      writer.uint32(24).uint32(message.journalSizeLimit);
+    }
+    if (message.autoVacuum !== undefined) {
+      writer.uint32(32).uint32(message.autoVacuum);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ConnectionPragmas {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseConnectionPragmas();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.trustedSchema = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.maxPageCount = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.journalSizeLimit = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.autoVacuum = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ConnectionPragmas {
+    return {
+      trustedSchema: isSet(object.trustedSchema)
+        ? globalThis.Boolean(object.trustedSchema)
+        : isSet(object.trusted_schema)
+        ? globalThis.Boolean(object.trusted_schema)
+        : undefined,
+      maxPageCount: isSet(object.maxPageCount)
+        ? globalThis.Number(object.maxPageCount)
+        : isSet(object.max_page_count)
+        ? globalThis.Number(object.max_page_count)
+        : undefined,
+      journalSizeLimit: isSet(object.journalSizeLimit)
+        ? globalThis.Number(object.journalSizeLimit)
+        : isSet(object.journal_size_limit)
+        ? globalThis.Number(object.journal_size_limit)
+        : undefined,
+      autoVacuum: isSet(object.autoVacuum)
+        ? globalThis.Number(object.autoVacuum)
+        : isSet(object.auto_vacuum)
+        ? globalThis.Number(object.auto_vacuum)
+        : undefined,
     };
   },
 };
@@ -934,6 +1074,7 @@ function createBaseExecuteRequest(): ExecuteRequest {
     integersAsReals: undefined,
     read: undefined,
     stopToken: undefined,
+    furtherPragmas: undefined,
     doubleQuotedStringsOff: undefined,
   };
 }
@@ -990,6 +1131,9 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
     }
     if (message.stopToken !== undefined) {
       writer.uint32(122).string(message.stopToken);
+    }
+    if (message.furtherPragmas !== undefined) {
+      ConnectionPragmas.encode(message.furtherPragmas, writer.uint32(130).fork()).join();
     }
     if (message.doubleQuotedStringsOff !== undefined) {
       writer.uint32(160).bool(message.doubleQuotedStringsOff);
@@ -1130,6 +1274,14 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
             message.stopToken = reader.string();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.furtherPragmas = ConnectionPragmas.decode(reader, reader.uint32());
+            continue;
+          }
           case 20: {
             if (tag !== 160) {
               break;
@@ -1212,6 +1364,11 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
         ? globalThis.String(object.stopToken)
         : isSet(object.stop_token)
         ? globalThis.String(object.stop_token)
+        : undefined,
+      furtherPragmas: isSet(object.furtherPragmas)
+        ? ConnectionPragmas.fromJSON(object.furtherPragmas)
+        : isSet(object.further_pragmas)
+        ? ConnectionPragmas.fromJSON(object.further_pragmas)
         : undefined,
       doubleQuotedStringsOff: isSet(object.doubleQuotedStringsOff)
         ? globalThis.Boolean(object.doubleQuotedStringsOff)
@@ -1760,6 +1917,7 @@ function createBaseTransactionBegin(): TransactionBegin {
     staysOpen: undefined,
     snapshot: undefined,
     stopToken: undefined,
+    furtherPragmas: undefined,
     doubleQuotedStringsOff: undefined,
   };
 }
@@ -1792,6 +1950,9 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
     }
     if (message.stopToken !== undefined) {
       writer.uint32(74).string(message.stopToken);
+    }
+    if (message.furtherPragmas !== undefined) {
+      ConnectionPragmas.encode(message.furtherPragmas, writer.uint32(82).fork()).join();
     }
     if (message.doubleQuotedStringsOff !== undefined) {
       writer.uint32(160).bool(message.doubleQuotedStringsOff);
@@ -1884,6 +2045,14 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
             message.stopToken = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.furtherPragmas = ConnectionPragmas.decode(reader, reader.uint32());
+            continue;
+          }
           case 20: {
             if (tag !== 160) {
               break;
@@ -1938,6 +2107,11 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
         ? globalThis.String(object.stopToken)
         : isSet(object.stop_token)
         ? globalThis.String(object.stop_token)
+        : undefined,
+      furtherPragmas: isSet(object.furtherPragmas)
+        ? ConnectionPragmas.fromJSON(object.furtherPragmas)
+        : isSet(object.further_pragmas)
+        ? ConnectionPragmas.fromJSON(object.further_pragmas)
         : undefined,
       doubleQuotedStringsOff: isSet(object.doubleQuotedStringsOff)
         ? globalThis.Boolean(object.doubleQuotedStringsOff)
