@@ -10,7 +10,7 @@ import { quoteIdentifier, quoteString } from '../formats/interface.ts';
 import { isPragmaValueOn, pragmaOf } from '../sql-text/interface.ts';
 import { foreignKeyCheck } from './foreign-key-check.ts';
 import type { Migration, MigrationFolder } from './migration-folder.ts';
-import { inOneTransaction } from './own-transactions.ts';
+import { withTransactionOfTool } from './own-transactions.ts';
 
 const historyChanged = 'quorate: the history has changed';
 
@@ -43,7 +43,7 @@ interface TransactionOptions {
 }
 
 /**
- * The statements of the transaction. It fails unless the history is as the client knows it: so no migration runs twice, or without one
+ * The script of the transaction. It fails unless the history is as the client knows it: so no migration runs twice, or without one
  * before it that a failover has lost.
  */
 export function migrationTransaction(
@@ -59,7 +59,7 @@ export function migrationTransaction(
     ...(needsHub ? detourToHub : []),
     ...guardedHistory(folder, history),
     ...before,
-    ...inOneTransaction(migration.statements).filter((sql) => !isReplaced(sql)),
+    ...withTransactionOfTool(migration.statements).filter((sql) => !isReplaced(sql)),
     ...after,
     recordSql(folder, migration, history),
     // A handle of the library keeps the last values, for the next migration and for the application.

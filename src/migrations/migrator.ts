@@ -4,6 +4,7 @@ import { type HistoryRow, readSchemaState, type SchemaState } from '../admin/int
 import { checkOptions, flag, milliseconds, type OptionRules, text } from '../api/interface.ts';
 import { asQuorateError, decideRetry, endsWithFailover, QuorateError } from '../errors/interface.ts';
 import { createBackoff, createNodeRuntime, type Runtime } from '../runtime/interface.ts';
+import { RequestConnection, Script, ScriptRunner } from '../sql-script/interface.ts';
 import { foldCase } from '../sql-text/interface.ts';
 import { earlierFaultyTable, needsForeignKeysOff } from './foreign-key-check.ts';
 import { migrationError } from './migration-errors.ts';
@@ -208,12 +209,26 @@ export class Migrator {
         hasKeysOff,
         faultyTables: progress.faultyTables,
       });
-      progress.statements = statements;
-      await around(migration, async () => void (await database.batch(statements)));
+      await around(migration, () => runAsOneRequest(database, statements, progress));
       noteEnd(progress, { isOwn: true });
     }
     return { applied: [...new Set(progress.applied)], warnings: [...progress.warnings] };
   }
+}
+
+async function runAsOneRequest(
+  database: MigrationTarget,
+  script: readonly string[],
+  progress: Progress,
+): Promise<void> {
+  const connection = new RequestConnection((statements) => {
+    // An error names its statement by the index in the request.
+    progress.statements = statements;
+    return database.batch(statements);
+  });
+  // A migration is stopped through its request.
+  const { signal } = new AbortController();
+  await new Script(new ScriptRunner(connection), { isAtomicFrom: () => true }).runStatements(script, signal);
 }
 
 function failedStatement({ statements = [] }: Progress, error: QuorateError): string | undefined {

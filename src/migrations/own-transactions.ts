@@ -4,18 +4,14 @@ import { controlsTransaction, FlatTransactions } from '../sql-script/interface.t
 import { pragmaOf, transactionCommandOf } from '../sql-text/interface.ts';
 import type { Refusal } from './migration-text.ts';
 
-/** The statements of a file without BEGIN and COMMIT. @throws QuorateError for ROLLBACK, and if a transaction has no beginning or no end */
-export function inOneTransaction(statements: readonly string[]): readonly string[] {
-  const flat = new FlatTransactions();
-  const steps = withTransactionOfTool(statements).flatMap((sql, index) => flat.take({ sql, number: index + 1 }));
-  flat.stack.requireEnded();
-  return steps.map(({ sql }) => sql);
-}
-
-/** Why the statements of a file cannot run as one transaction; undefined if they can. */
+/** Why the statements of a file cannot run as one transaction; undefined if they can. This is known before any migration runs. */
 export function transactionRefusal(statements: readonly string[]): Refusal | undefined {
   try {
-    inOneTransaction(statements);
+    const flat = new FlatTransactions();
+    for (const [index, sql] of withTransactionOfTool(statements).entries()) {
+      flat.take({ sql, number: index + 1 });
+    }
+    flat.stack.requireEnded();
     return undefined;
   } catch (thrown) {
     const { message, hint = 'Correct the file.' } = asQuorateError(thrown);
@@ -27,7 +23,7 @@ export function transactionRefusal(statements: readonly string[]): Refusal | und
  * Many tools put a transaction around each file. A file that sets `foreign_keys` leaves it with COMMIT, and ends with a BEGIN for the tool
  * to commit. This adds the statements of the tool to such a file.
  */
-function withTransactionOfTool(statements: readonly string[]): readonly string[] {
+export function withTransactionOfTool(statements: readonly string[]): readonly string[] {
   const actionOf = (sql = '') => transactionCommandOf(sql)?.action;
   if (actionOf(statements.find(controlsTransaction)) !== 'commit') {
     return statements;

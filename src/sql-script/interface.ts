@@ -4,6 +4,7 @@
  */
 export { FlatTransactions } from './atomic-script.ts';
 export { ForeignKeysPragmaChecker } from './foreign-keys-pragma.ts';
+export { RequestConnection } from './request-connection.ts';
 export { type Lines, Script, type ScriptOptions } from './script.ts';
 export {
   type BeginOptions,

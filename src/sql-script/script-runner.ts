@@ -68,7 +68,7 @@ export class ScriptRunner<Result> {
   }
 
   /** Gives the next number to a statement. */
-  add(sql: string, line: number): ScriptStatement {
+  add(sql: string, line?: number): ScriptStatement {
     this.#count += 1;
     return { sql, line, number: this.#count };
   }

@@ -85,6 +85,17 @@ export class Script<Result> {
     });
   }
 
+  /** Like `runText`, for statements that are split already. Their errors name no line. */
+  async runStatements(texts: readonly string[], signal: AbortSignal): Promise<void> {
+    await this.#runToEnd(signal, async () => {
+      await this.#run(
+        texts.map((sql) => this.#runner.add(sql)),
+        signal,
+      );
+      return [];
+    });
+  }
+
   /** @param runComplete runs the statements that have a semicolon, and returns the one that lacks it */
   async #runToEnd(signal: AbortSignal, runComplete: () => Promise<readonly ScriptStatement[]>): Promise<void> {
     try {
@@ -106,7 +117,7 @@ export class Script<Result> {
       if (this.#atomic !== undefined || this.#unfinished !== undefined) {
         this.#runner.abandon();
       }
-      throw atLine(error, failed?.line ?? this.#line ?? this.#buffer.firstLine);
+      throw atLine(error, failed?.line ?? this.#line ?? this.#buffer.lineOfError);
     }
   }
 
@@ -160,9 +171,9 @@ function cancelledError(): QuorateError {
 }
 
 /** Adds the line on which the failed statement begins, unless the error already names one. */
-function atLine(error: QuorateError, line: number): QuorateError {
+function atLine(error: QuorateError, line: number | undefined): QuorateError {
   const { code, message, hint, details } = error;
-  return details?.['line'] === undefined
+  return line !== undefined && details?.['line'] === undefined
     ? new QuorateError(code, `line ${line}: ${message}`, { cause: error, hint, details })
     : error;
 }

@@ -20,6 +20,11 @@ export class StatementBuffer {
     return this.#firstLine;
   }
 
+  /** Like `firstLine`, but undefined before any line was read. */
+  get lineOfError(): number | undefined {
+    return this.#line === 0 ? undefined : this.#firstLine;
+  }
+
   /** Call this before each line, also those of dot commands. */
   nextLine(): void {
     this.#line += 1;

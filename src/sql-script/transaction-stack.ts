@@ -8,7 +8,7 @@ export interface ScriptStatement {
   /** Counts from 1, across all scripts of a runner. */
   readonly number: number;
   /** The line on which it begins, if that is known. */
-  readonly line?: number;
+  readonly line?: number | undefined;
   /** Whether the runner has added it for the statement with this number, such as the BEGIN of an atomic script. */
   readonly isImplicit?: boolean;
 }
