@@ -61,7 +61,7 @@ export { maxHoldMs, OutputGate, rethrowIfUnacknowledged, type Ticket } from './o
 export { ackRuleOf, checkAckSettings, defaultAckSettings } from './primary/acks.ts';
 export { DeferredTransaction } from './primary/deferred-transaction.ts';
 export { LockDeadline } from './primary/lock-deadline.ts';
-export { excusedMsOf, loadingMsOf, replayTimeFactor } from './primary/long-work.ts';
+export { excusedMsOf, LoadingAllowance, replayTimeFactor } from './primary/long-work.ts';
 export { writeStoppedError } from './primary/running-write.ts';
 export {
   lockTimedOut,

@@ -11,7 +11,7 @@ import {
   withOpenTransaction,
 } from '../../sqlite/interface.ts';
 import type { BeginOptions } from '../types.ts';
-import { excusedMsOf, loadingMsOf } from './long-work.ts';
+import { excusedMsOf, LoadingAllowance } from './long-work.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
 import type { PrimaryPipeline } from './primary-pipeline.ts';
 import { transactionTimeout } from './write-errors.ts';
@@ -38,6 +38,7 @@ export class InteractiveSession {
   #totalTimer: Timer | undefined;
   /** When the total time limit ends, by the monotonic clock. */
   #deadlineMs: number;
+  readonly #allowance: LoadingAllowance;
   /** Duration of all statements so far, in milliseconds. */
   #workMs = 0;
   #idleTimer: Timer | undefined;
@@ -55,6 +56,7 @@ export class InteractiveSession {
     options.pipeline.running.resetProgress();
     this.#lastUsedAtMs = options.clock.monotonicMs();
     this.#deadlineMs = this.#lastUsedAtMs + totalMs;
+    this.#allowance = new LoadingAllowance(totalMs);
     this.#armTotalTimer(totalMs);
     this.#armIdleTimer(idleMs, idleMs);
   }
@@ -104,13 +106,14 @@ export class InteractiveSession {
         running.run(request, () => connection.run(statement, { bigint })),
       );
       result.elapsedMs = this.#lastUsedAtMs - sinceMs;
+      this.#deadlineMs += this.#allowance.earn(statement, this.#usedMs - excusedMsOf(result.elapsedMs));
       return result;
     } finally {
       const { interruption } = running;
       if (interruption !== undefined) {
         this.abort(new QuorateError('TRANSACTION_CLOSED', interruption.message, { cause: interruption }));
       }
-      this.#countStatementTime(statement, this.#lastUsedAtMs - sinceMs);
+      this.#countStatementTime(this.#lastUsedAtMs - sinceMs);
     }
   }
 
@@ -119,10 +122,14 @@ export class InteractiveSession {
     return this.#workMs;
   }
 
-  #countStatementTime(statement: Statement, durationMs: number): void {
-    const latestMs = this.#lastUsedAtMs + this.#options.limits.transactionTotalTimeoutMs;
+  /** How much of the total time limit was used when the last statement ended. */
+  get #usedMs(): number {
+    return this.#options.limits.transactionTotalTimeoutMs - (this.#deadlineMs - this.#lastUsedAtMs);
+  }
+
+  #countStatementTime(durationMs: number): void {
     this.#workMs += durationMs;
-    this.#deadlineMs = Math.min(latestMs, this.#deadlineMs + excusedMsOf(durationMs) + loadingMsOf(statement));
+    this.#deadlineMs += excusedMsOf(durationMs);
   }
 
   describe(sql: string): StatementDescription {

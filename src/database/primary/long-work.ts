@@ -2,7 +2,7 @@
  * Time limits detect failures and careless clients, and should not end a migration of a large table. So the time of long statements is
  * not counted against them. `write-timeout` is the one limit for such statements.
  */
-import type { Statement } from '../../sqlite/interface.ts';
+import { classifyStatement, type Statement } from '../../sqlite/interface.ts';
 
 /** Milliseconds from which a statement or transaction counts as long. */
 export const longWorkMs = 1_000;
@@ -18,13 +18,38 @@ export function excusedMsOf(statementMs: number): number {
 /** Bytes of values for which a transaction gets one more millisecond. A client that sends them faster, such as an import, is not timed out. */
 const bytesPerExcusedMs = 256;
 
-/** The time that a statement earns with its values, in milliseconds. It only gives back time that the transaction has used. */
-export function loadingMsOf({ parameters = [] }: Statement): number {
+/** How many times its total time limit a transaction can earn, so that an endless loop of writes does not keep the write lock. */
+const maxEarnedFactor = 60;
+
+/** The time that one transaction earns with the values that it writes. */
+export class LoadingAllowance {
+  #remainingMs: number;
+
+  constructor(totalTimeoutMs: number) {
+    this.#remainingMs = maxEarnedFactor * totalTimeoutMs;
+  }
+
+  /**
+   * The milliseconds that a successful statement earns.
+   * @param usedMs how much of its limit the transaction has used. It gets no more back than that
+   */
+  earn(statement: Statement, usedMs: number): number {
+    const worthMs = valueBytesOf(statement) / bytesPerExcusedMs;
+    const earnedMs = Math.min(worthMs, usedMs, this.#remainingMs);
+    if (earnedMs <= 0 || classifyStatement(statement.sql) !== 'write') {
+      return 0;
+    }
+    this.#remainingMs -= earnedMs;
+    return earnedMs;
+  }
+}
+
+function valueBytesOf({ parameters = [] }: Statement): number {
   let sizeBytes = 0;
   for (const value of Array.isArray(parameters) ? parameters : Object.values(parameters)) {
     sizeBytes += 8 + (typeof value === 'string' || value instanceof Uint8Array ? value.length : 0);
   }
-  return sizeBytes / bytesPerExcusedMs;
+  return sizeBytes;
 }
 
 /** How far a writer is with a long transaction; see `LongTransaction` in activity.proto. */

@@ -1,5 +1,5 @@
 import type { DatabaseLimits } from '../../../config/interface.ts';
-import { excusedMsOf, loadingMsOf, type ReadSnapshot, type StopRead } from '../../../database/interface.ts';
+import { excusedMsOf, LoadingAllowance, type ReadSnapshot, type StopRead } from '../../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../../errors/interface.ts';
 import type { Clock } from '../../../runtime/interface.ts';
 import {
@@ -58,12 +58,14 @@ export class TrackedTransaction {
   #runningStatement: RunningSql | undefined;
   /** When the write lock was taken, by the monotonic clock, plus the time of the long statements since then. */
   #lockedAtMs = 0;
+  readonly #allowance: LoadingAllowance;
   #lastAnswerAtMs: number;
   #isCommitting = false;
   #endReason: QuorateError | undefined;
 
   constructor(options: TrackedOptions) {
     this.#options = options;
+    this.#allowance = new LoadingAllowance(options.limits.transactionTotalTimeoutMs);
     this.address = addressText(options.source.client);
     this.startedAtMs = options.clock.monotonicMs();
     this.#lastAnswerAtMs = this.startedAtMs;
@@ -126,11 +128,13 @@ export class TrackedTransaction {
     this.lastSql = statement.sql.length < longSqlLength ? statement.sql : sqlWithoutValues(statement.sql);
     const running = activity.beginStatement(source, [statement], { transaction: this });
     this.#runningStatement = running;
+    let earnedMs = 0;
     try {
       const result = await action();
       activity.recordAnswer(running, [result]);
       // The result of a statement that was forwarded to the primary has no `elapsedMs`.
       this.hasWrittenOnThisNode ||= this.lock === 'held' && result.elapsedMs !== undefined;
+      earnedMs = this.#allowance.earn(statement, clock.monotonicMs() - this.#lockedAtMs - this.#excusedMsOfStatement);
       return result;
     } catch (error) {
       activity.recordFailure(running, error);
@@ -139,8 +143,7 @@ export class TrackedTransaction {
       }
       throw error;
     } finally {
-      const excusedMs = this.#excusedMsOfStatement + loadingMsOf(statement);
-      this.#lockedAtMs = Math.min(clock.monotonicMs(), this.#lockedAtMs + excusedMs);
+      this.#lockedAtMs += this.#excusedMsOfStatement + earnedMs;
       this.stopWrite = undefined;
       this.#runningStatement = undefined;
       this.#lastAnswerAtMs = clock.monotonicMs();
