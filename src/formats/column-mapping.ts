@@ -116,7 +116,7 @@ export class ColumnMapping {
     }
     const type = this.#report.layout?.format === 'json' ? '' : 'TEXT';
     const affinity = affinityOf(type, false);
-    const column = { name, type, affinity, isRequired: false, hasDefault: false, isGenerated: false };
+    const column = { name, type, affinity, isRequired: false, defaultSql: undefined, isGenerated: false };
     this.columns.push(column);
     this.#byName.set(foldCase(name), column);
     return column;

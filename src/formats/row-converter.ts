@@ -93,7 +93,9 @@ export class RowConverter {
   /** @param fillsNull whether columns without a default are set to NULL, so that objects with different keys fit into one INSERT */
   #shapeOf(targets: Targets, { fillsNull }: { readonly fillsNull: boolean }): RowShape {
     const positions = new Map(targets.map((column, position) => [column, position]));
-    const columns = this.columns.filter((column) => positions.has(column) || (fillsNull && !column.hasDefault));
+    const columns = this.columns.filter(
+      (column) => positions.has(column) || (fillsNull && column.defaultSql === undefined),
+    );
     return { columns, positions: columns.map((column) => positions.get(column) ?? -1), width: targets.length };
   }
 

@@ -7,10 +7,10 @@
  */
 import type { CellValue } from './cell-values.ts';
 import type { ImportRow } from './import-report.ts';
-import { keyOf, positionOf, valueIn } from './row-keys.ts';
+import { keyOf, valueIn } from './row-keys.ts';
 import { quoteIdentifier } from './sqlite-rules.ts';
 import type { ImportJob } from './table-file.ts';
-import type { SqlStatement, TargetColumn, UniqueKey } from './target-table.ts';
+import type { SqlStatement, TargetColumn, TargetTable, UniqueKey } from './target-table.ts';
 
 /** A statement, and what the rows that it changes count as. */
 export interface RowStatement extends SqlStatement {
@@ -34,51 +34,82 @@ export function schemaStatements(table: string, columns: readonly TargetColumn[]
 
 /** @throws QuorateError INVALID_ARGUMENT if a row is to be updated, but has no key */
 export function rowStatements(target: Target, rows: readonly ImportRow[]): RowStatement[] {
-  const isUpdate = target.options.onConflict === 'update' && target.table.columns.length > 0;
-  return runsOf(rows, isUpdate ? (row) => keyText(keyOf(target.table, row), row) : undefined).flatMap((run) =>
+  const { table, options } = target;
+  const isUpdate = options.onConflict === 'update' && table.columns.length > 0;
+  return runsOf(table, rows, isUpdate ? (row) => keyOf(table, row) : () => []).flatMap((run) =>
     isUpdate ? updateStatements(target, run) : [insertStatement(target, run)],
   );
 }
 
-/** Consecutive rows that set the same columns. */
+/** Consecutive rows for one INSERT. They may set different columns, because a statement for each row of a JSON file would be slow. */
 type Run = readonly [ImportRow, ...ImportRow[]];
 
+/** The most characters that the defaults of missing columns may add to a statement. */
+const maxDefaultsLength = 256 * 1024;
+
 /** A repeated key begins a new run, so that the later row wins; within one UPDATE, SQLite would choose either. */
-function runsOf(rows: readonly ImportRow[], keyTextOf: ((row: ImportRow) => string) | undefined): Run[] {
+function runsOf(table: TargetTable, rows: readonly ImportRow[], keyOfRow: (row: ImportRow) => UniqueKey): Run[] {
+  const defaultsLength = table.columns.reduce((sum, column) => sum + missingValueSql(table, column).length, 0);
   const runs: [ImportRow, ...ImportRow[]][] = [];
   const keys = new Set<string>();
+  let isMixed = false;
   for (const row of rows) {
     const run = runs.at(-1);
-    const key = keyTextOf?.(row) ?? '';
-    if (run !== undefined && hasSameColumns(run[0], row) && (key === '' || !keys.has(key))) {
+    const key = keyOfRow(row);
+    const text = keyText(key, row);
+    isMixed ||= run !== undefined && !hasSameColumns(run[0], row);
+    const fits =
+      run !== undefined &&
+      (!isMixed || (table.columns.length > 0 && run.length * defaultsLength < maxDefaultsLength)) &&
+      (key.length === 0 || key === keyOfRow(run[0])) &&
+      (text === '' || !keys.has(text));
+    if (fits) {
       run.push(row);
     } else {
       runs.push([row]);
       keys.clear();
+      isMixed = false;
     }
-    keys.add(key);
+    keys.add(text);
   }
   return runs;
 }
 
-/** Whether two rows can be part of one statement. */
 function hasSameColumns({ columns }: ImportRow, { columns: others }: ImportRow): boolean {
   return columns === others || (columns.length === others.length && columns.every((one, i) => one === others[i]));
 }
 
-/** Keys that are equal under any collation of SQLite give the same text. It is empty for a key with NULL, which equals none. */
+/** Keys that are equal under any collation of SQLite give the same text. It is empty without a key, and for one with NULL, which equals none. */
 function keyText(key: UniqueKey, row: ImportRow): string {
   const values = key.map(({ name }) => valueIn(row, name));
-  return values.includes(null) ? '' : JSON.stringify(values.map((value) => String(value).trimEnd().toLowerCase()));
+  return values.length === 0 || values.includes(null)
+    ? ''
+    : JSON.stringify(values.map((value) => String(value).trimEnd().toLowerCase()));
 }
 
-function valuesSql(run: Run): string {
-  const marks = `(${run[0].columns.map(() => '?').join(', ')})`;
-  return `VALUES ${run.map(() => marks).join(', ')}`;
+/** What SQLite stores in a column that an INSERT does not name. It ignores the default of a rowid. */
+function missingValueSql({ rowid }: TargetTable, { name, defaultSql = 'NULL' }: TargetColumn): string {
+  return name === rowid?.column ? 'NULL' : defaultSql;
 }
 
-function parametersOf(run: Run): CellValue[] {
-  return ([] as CellValue[]).concat(...run.map(({ values }) => values));
+/** The VALUES clause of a run. */
+interface RunValues extends SqlStatement {
+  /** All columns that any of the rows sets. */
+  readonly columns: readonly TargetColumn[];
+}
+
+function valuesOf(table: TargetTable, run: Run): RunValues {
+  const shapes = [...new Set(run.map(({ columns }) => columns))];
+  const used = new Set(shapes.flat());
+  // Rows have their values in the order of the table's columns. Those of a new table are known only to the rows.
+  const columns = table.columns.length === 0 ? run[0].columns : table.columns.filter((column) => used.has(column));
+  const marksOf = (shape: readonly TargetColumn[]) => {
+    const given = new Set(shape);
+    return `(${columns.map((column) => (given.has(column) ? '?' : missingValueSql(table, column))).join(', ')})`;
+  };
+  const marks = new Map(shapes.map((shape) => [shape, marksOf(shape)]));
+  const sql = `VALUES ${run.map((row) => marks.get(row.columns)).join(', ')}`;
+  return { columns, sql, parameters: ([] as CellValue[]).concat(...run.map(({ values }) => values)) };
 }
 
 /**
@@ -89,7 +120,7 @@ function conflictOverride({ table, options }: Target): string {
   return table.hasConflictClause && options.onConflict !== undefined ? ' OR ABORT' : '';
 }
 
-function insertInto(target: Target, { columns }: ImportRow): string {
+function insertInto(target: Target, { columns }: RunValues): string {
   const names = columns.map(({ name }) => quoteIdentifier(name)).join(', ');
   return `INSERT${conflictOverride(target)} INTO ${quoteIdentifier(target.table.name)} (${names})`;
 }
@@ -98,31 +129,47 @@ function insertStatement(target: Target, run: Run): RowStatement {
   const { table, options } = target;
   // Views and virtual tables have no keys, and refuse this clause.
   const conflict = options.onConflict === 'keep' && table.kind === 'table' ? ' ON CONFLICT DO NOTHING' : '';
-  const sql = `${insertInto(target, run[0])} ${valuesSql(run)}${conflict}`;
+  const values = valuesOf(table, run);
+  const sql = `${insertInto(target, values)} ${values.sql}${conflict}`;
   const changes = table.kind === 'view' ? run.length : undefined;
-  return { sql, parameters: parametersOf(run), counts: 'inserted', changes };
+  return { sql, parameters: values.parameters, counts: 'inserted', changes };
 }
 
 function updateStatements(target: Target, run: Run): RowStatement[] {
   const { table } = target;
-  const [first] = run;
-  const key = keyOf(table, first);
-  const existing = `${quoteIdentifier(table.name)} AS existing`;
-  const given = `(${valuesSql(run)}) AS given`;
-  const givenValue = (name: string) => `given.column${positionOf(first, name) + 1}`;
-  const matches = key.map(({ name, collation }) => {
-    return `existing.${quoteIdentifier(name)} = ${givenValue(name)} COLLATE ${quoteIdentifier(collation)}`;
-  });
-  const isSameRow = matches.join(' AND ');
-  const others = first.columns.map(({ name }) => name).filter((name) => !key.some((part) => part.name === name));
-  const assignments = others.map((name) => `${quoteIdentifier(name)} = ${givenValue(name)}`).join(', ');
-  const oldValues = others.map((name) => `existing.${quoteIdentifier(name)} COLLATE BINARY`).join(', ');
-  const differs = `(${oldValues}) IS NOT (${others.map(givenValue).join(', ')})`;
-  const parameters = parametersOf(run);
-  const update = `UPDATE${conflictOverride(target)} ${existing} SET ${assignments} FROM ${given} WHERE ${isSameRow} AND ${differs}`;
-  const insert = `${insertInto(target, first)} SELECT * FROM ${given} WHERE NOT EXISTS (SELECT 1 FROM ${existing} WHERE ${isSameRow})`;
-  const insertion: RowStatement = { sql: insert, parameters, counts: 'inserted' };
-  const updates: RowStatement[] = others.length === 0 ? [] : [{ sql: update, parameters, counts: 'updated' }];
+  const key = keyOf(table, run[0]);
+  const values = valuesOf(table, run);
+  const isNew = `NOT EXISTS (SELECT 1 FROM ${existingSql(table)} WHERE ${sameRowSql(key, values)})`;
+  const sql = `${insertInto(target, values)} SELECT * FROM (${values.sql}) AS given WHERE ${isNew}`;
+  const insertion: RowStatement = { sql, parameters: values.parameters, counts: 'inserted' };
+  const alike = Map.groupBy(run, ({ columns }) => JSON.stringify(columns.map(({ name }) => name)));
+  const updates = [...alike.values()].flatMap((rows) => updateOf(target, key, valuesOf(table, rows as [ImportRow])));
   // An updated row may give up a unique value that a new one takes, or refer to a new one.
   return table.refersToItself ? [insertion, ...updates] : [...updates, insertion];
+}
+
+/** Updates rows that all set the same columns. There is no statement if they set only the key. */
+function updateOf(target: Target, key: UniqueKey, values: RunValues): RowStatement[] {
+  const others = values.columns.map(({ name }) => name).filter((name) => !key.some((part) => part.name === name));
+  const assignments = others.map((name) => `${quoteIdentifier(name)} = ${givenSql(values, name)}`).join(', ');
+  const oldValues = others.map((name) => `existing.${quoteIdentifier(name)} COLLATE BINARY`).join(', ');
+  const differs = `(${oldValues}) IS NOT (${others.map((name) => givenSql(values, name)).join(', ')})`;
+  const update = `UPDATE${conflictOverride(target)} ${existingSql(target.table)} SET ${assignments}`;
+  const sql = `${update} FROM (${values.sql}) AS given WHERE ${sameRowSql(key, values)} AND ${differs}`;
+  return others.length === 0 ? [] : [{ sql, parameters: values.parameters, counts: 'updated' }];
+}
+
+function existingSql({ name }: TargetTable): string {
+  return `${quoteIdentifier(name)} AS existing`;
+}
+
+function givenSql({ columns }: RunValues, name: string): string {
+  return `given.column${columns.findIndex((column) => column.name === name) + 1}`;
+}
+
+function sameRowSql(key: UniqueKey, values: RunValues): string {
+  const matches = key.map(({ name, collation }) => {
+    return `existing.${quoteIdentifier(name)} = ${givenSql(values, name)} COLLATE ${quoteIdentifier(collation)}`;
+  });
+  return matches.join(' AND ');
 }

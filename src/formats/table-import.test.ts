@@ -35,6 +35,7 @@ const remedies = {
 /** A database whose table `t` gets the files. */
 class Local {
   readonly #sqlite = new DatabaseSync(':memory:', { readBigInts: true, returnArrays: true });
+  statementCount = 0;
 
   constructor(schema = '') {
     this.#sqlite.exec(schema);
@@ -46,6 +47,7 @@ class Local {
 
   readonly run: RunStatements = async (statements) =>
     statements.map(({ sql, parameters }) => {
+      this.statementCount += 1;
       try {
         return { rows: this.rows(sql, ...parameters), changes: this.rows('SELECT changes()')[0]?.[0] as bigint };
       } catch (error) {
@@ -320,6 +322,29 @@ test('an update changes only the columns of the file, finds rows by any key, and
   ]);
   await assert.rejects(update('name\nEve\n'), { message: /^line 2: the row has no key/, hint: /Add id, or mail/ });
   await assert.rejects(update('id,mail,name\n5,a@example.com,Eve\n'), { message: /^line 2: UNIQUE/ });
+});
+
+test('JSON rows with varying keys share their statements, and get the defaults that SQLite gives', async () => {
+  const defaults = ["'it''s'", '"a""b"', '[c]', 'word', 'TRUE', '-1.5', "x'01'", '(1 + 1 -- two\n)', 'NULL', '"true"'];
+  const names = defaults.map((_, i) => `c${i}`);
+  const schema = `CREATE TABLE t (id INTEGER PRIMARY KEY DEFAULT 7, code UNIQUE, ${names.map((name, i) => `${name} DEFAULT ${defaults[i]}`)});
+    INSERT INTO t (code, c0) VALUES ('k3', 'old'), ('k10', 'old')`;
+  const rows = Array.from({ length: 500 }, (_, i) => ({ code: `k${i}`, [names[i % names.length] as string]: `v${i}` }));
+  for (const onConflict of ['keep', 'update'] as const) {
+    const local = new Local(schema);
+    const expected = new Local(schema);
+    await local.import(JSON.stringify(rows), { onConflict });
+    for (const row of rows) {
+      const [, name] = Object.keys(row);
+      const action = onConflict === 'keep' ? 'NOTHING' : `UPDATE SET ${name} = ?2`;
+      expected.rows(`INSERT INTO t (code, ${name}) VALUES (?1, ?2) ON CONFLICT DO ${action}`, ...Object.values(row));
+    }
+    assert.deepEqual(local.rows(), expected.rows());
+    assert.ok(local.statementCount < 30, `${local.statementCount} statements`);
+  }
+  const local = new Local('CREATE TABLE t (id INTEGER PRIMARY KEY DEFAULT 7, a)');
+  await local.import('[{"a":1},{"id":5,"a":2},{"a":3}]');
+  assert.deepEqual(local.rows('SELECT id FROM t').flat(), [1n, 5n, 6n]);
 });
 
 test('a preview counts all kinds of rows, names each refused one, and changes nothing', async () => {

@@ -1,5 +1,5 @@
 import type { CellValue } from './cell-values.ts';
-import { type Affinity, affinityOf, quoteIdentifier } from './sqlite-rules.ts';
+import { type Affinity, affinityOf, quoteIdentifier, quoteString } from './sqlite-rules.ts';
 
 /** A statement with positional parameters. */
 export interface SqlStatement {
@@ -27,7 +27,8 @@ export interface ColumnType {
 
 /** A column of the table into which a file is imported. */
 export interface TargetColumn extends ColumnType {
-  readonly hasDefault: boolean;
+  /** The expression that a new row gets if it does not set the column; undefined for NULL. */
+  readonly defaultSql: string | undefined;
   readonly isGenerated: boolean;
 }
 
@@ -51,7 +52,7 @@ export interface TargetTable {
   readonly refersToItself: boolean;
 }
 
-const columnsSql = `SELECT name, type, "notnull", dflt_value IS NOT NULL, hidden, pk,
+const columnsSql = `SELECT name, type, "notnull", dflt_value, hidden, pk,
   (SELECT strict FROM pragma_table_list(?1)) FROM pragma_table_xinfo(?1) WHERE hidden <> 1`;
 
 const keysSql = `SELECT list.name, part.name, part.coll, list.origin
@@ -70,12 +71,12 @@ export async function describeTarget(name: string, run: RunStatements): Promise<
   const [columnRows = [], keyRows = [], selfReferences = [], kindRows = []] = results.map(({ rows }) => rows);
   const [kind = 'table', hasConflictClause] = kindRows[0] ?? [];
   const isSet = (value: CellValue | undefined) => Number(value) > 0;
-  const columns = columnRows.map(([column, type, notNull, hasDefault, hidden, _key, isStrict]) => ({
+  const columns = columnRows.map(([column, type, notNull, declaredDefault, hidden, _key, isStrict]) => ({
     name: String(column),
     type: String(type),
     affinity: affinityOf(String(type), isSet(isStrict)),
     isRequired: isSet(notNull),
-    hasDefault: isSet(hasDefault),
+    defaultSql: typeof declaredDefault === 'string' ? defaultSqlOf(declaredDefault) : undefined,
     isGenerated: isSet(hidden),
   }));
   const indexes = [...Map.groupBy(keyRows, ([index]) => index).values()]
@@ -94,6 +95,18 @@ export async function describeTarget(name: string, run: RunStatements): Promise<
     hasConflictClause: isSet(hasConflictClause),
     refersToItself: selfReferences.length > 0,
   };
+}
+
+/** SQLite takes a name after DEFAULT for a text. An expression comes without its brackets, and may end with a comment. */
+function defaultSqlOf(declared: string): string {
+  const [first = ''] = declared;
+  if (/^(?:"(?:[^"]|"")*"|`(?:[^`]|``)*`|\[[^\]]*\])$/.test(declared)) {
+    const name = declared.slice(1, -1);
+    return quoteString(first === '[' ? name : name.replaceAll(first + first, first));
+  }
+  const isName = /^[a-z_\P{ASCII}][\w$\P{ASCII}]*$/iu.test(declared);
+  const isKeyword = /^(?:NULL|TRUE|FALSE|CURRENT_(?:DATE|TIME|TIMESTAMP))$/i.test(declared);
+  return isName && !isKeyword ? quoteString(declared) : `(${declared}\n)`;
 }
 
 async function describeRowid(table: string, column: string, run: RunStatements): Promise<TargetTable['rowid']> {
