@@ -12,6 +12,7 @@ export {
 } from './many-databases.ts';
 export { type Migration, type MigrationFolder, readMigrationFolder } from './migration-folder.ts';
 export { lastMigrationOf } from './migration-plan.ts';
+export { detourToHub } from './migration-transaction.ts';
 export {
   type MigrateOptions,
   type MigrationResult,

@@ -21,7 +21,7 @@ export const multiPrimarySql = "SELECT 1 FROM sqlite_schema WHERE name = 'quorat
  * A member passes a transaction to its hub only if it changes the schema. Without such a change, each member would apply a migration of
  * rows itself, and the hub would merge them all.
  */
-const detourToHub = ['CREATE VIEW quorate_migrating AS SELECT 1', 'DROP VIEW quorate_migrating'];
+export const detourToHub = ['CREATE VIEW quorate_migrating AS SELECT 1', 'DROP VIEW quorate_migrating'];
 
 /** False only if a migration certainly changes the schema. */
 export function mayKeepSchema({ statements }: Migration): boolean {

@@ -196,12 +196,29 @@ describe('imports', () => {
     }
     await assert.rejects(
       async () => {
-        for (;;) {
-          await transaction.run({ sql: 'SELECT 1' });
+        for (const endMs = performance.now() + 5 * timeoutMs; performance.now() < endMs;) {
+          await transaction.run({ sql: 'SELECT length(?)', parameters: [value] });
         }
       },
       { code: 'TRANSACTION_TIMEOUT' },
     );
+  });
+
+  test('an open transaction is not idle while the shell looks through the dates of a file', async () => {
+    const strict = await fixture.start('impatient', '--transaction-idle-timeout=1s');
+    await strict.execute('defaultdb', 'CREATE TABLE days (day DATE)');
+    // The refusal of the first row spares the test from storing the others.
+    const file = await save('many-days.csv', `day\nsoon\n${'Mon 23 November 2026\n'.repeat(1_000_000)}`);
+    const commands = ['BEGIN IMMEDIATE', `.import ${file} days`, 'COMMIT'].flatMap((command) => ['-c', command]);
+    const { stderr } = await runHere([
+      'shell',
+      ...commands,
+      '--port',
+      String(strict.port),
+      '--token',
+      await loginToken(strict),
+    ]);
+    assert.match(stderr, /line 2: "soon" in column day is no date/);
   });
 
   test('the last date of a column tells the shell and the dashboard how to read the first', { skip }, async (t) => {

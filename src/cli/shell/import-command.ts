@@ -9,18 +9,17 @@ import {
   type FirstLine,
   type ImportJob,
   type ImportOptions,
-  ImportReport,
+  type ImportReport,
   previewImport,
   type Remedies,
   type RowCounts,
   type RunStatements,
-  surveyColumns,
   valueModes,
 } from '../../formats/interface.ts';
 import { createScratchFolder } from '../../sqlite/interface.ts';
 import { valuesTable } from '../terminal/sql-values.ts';
 import { fileError } from './file-error.ts';
-import { atomically, importFile, runnerOf, type ShellImport } from './import-transactions.ts';
+import { atomically, importFile, runnerOf, type ShellImport, surveyFile } from './import-transactions.ts';
 import type { ShellSession } from './shell-session.ts';
 
 /** The arguments of `.import`, for its help. */
@@ -53,13 +52,13 @@ export async function runImport(session: ShellSession, args: readonly string[], 
   using scratch = isRegularFile(file) ? undefined : createScratchFolder();
   const source = scratch === undefined ? file : await copyPipe(file, scratch.file('rows'), signal);
   const table = await describeTarget(name, runnerOf({ session, signal }));
-  const job = await surveyColumns({ fileName: file, open: () => bytesOf(source, signal), table, options, remedies });
+  const open = () => bytesOf(source, signal);
+  const job = await surveyFile({ session, job: { fileName: file, open, table, options, remedies }, signal });
   const task = { session, job, signal };
   if (isDryRun) {
     return await showPreview(task);
   }
-  const report = new ImportReport();
-  const counts = await importFile(task, report);
+  const { report, counts } = await importFile(task);
   session.notify(`${importText(job, report, counts)}\n`);
   warn(task, report);
 }

@@ -8,11 +8,16 @@ import {
   type RunStatements,
   readBatches,
   type SqlResult,
+  surveyColumns,
 } from '../../formats/interface.ts';
+import { detourToHub } from '../../migrations/interface.ts';
 import type { ShellSession } from './shell-session.ts';
 
-/** Statements that are sent without waiting for an answer. JSON rows with varying keys would otherwise take a round trip each. */
+/** Statements that are sent without waiting for an answer. An update from JSON needs one for each set of keys, and would otherwise take a round trip for each. */
 const maxSentAhead = 64;
+
+/** Milliseconds between the statements that keep a transaction from being idle. */
+const keepAliveMs = 200;
 
 /** An import in a shell. */
 export interface ShellImport {
@@ -21,28 +26,69 @@ export interface ShellImport {
   readonly signal: AbortSignal;
 }
 
+/** What an import has done. */
+interface ImportResult {
+  readonly report: ImportReport;
+  readonly counts: RowCounts;
+}
+
+/** Surveys the columns of the file, and meanwhile keeps an open transaction from being rolled back as idle. */
+export async function surveyFile({ session, job, signal }: ShellImport): Promise<ImportJob> {
+  async function* open(): AsyncGenerator<Uint8Array> {
+    let usedAtMs = performance.now();
+    for await (const chunk of job.open()) {
+      if (session.transaction.state !== 'none' && performance.now() - usedAtMs > keepAliveMs) {
+        await session.query('SELECT 1', signal);
+        usedAtMs = performance.now();
+      }
+      yield chunk;
+    }
+  }
+  return { ...(await surveyColumns({ ...job, open })), open: job.open };
+}
+
 /**
  * Stores all rows or none. Only one batch of them is in memory at a time.
  * @throws QuorateError INVALID_ARGUMENT for a file that does not fit the table; what the statements throw. The message names the line
  */
-export async function importFile(task: ShellImport, report: ImportReport): Promise<RowCounts> {
+export async function importFile(task: ShellImport): Promise<ImportResult> {
   try {
-    // Other writes should not wait for a file that is refused at its end. An open transaction would be idle during the check, and expire.
-    if (task.session.transaction.state === 'none') {
-      for await (const _ of readBatches(task.job, new ImportReport())) {
-        // Reading a batch checks its values.
-      }
-    }
-    return await atomically(task, 'commit', async (run) => {
-      const store = new RowStore(task.job, run);
-      for await (const batch of readBatches(task.job, report)) {
-        await store.store(batch);
-      }
-      return store.counts;
-    });
+    return task.session.transaction.state === 'none' ? await importAlone(task) : await storeFile(task);
   } catch (thrown) {
     throw withOutcome(asQuorateError(thrown));
   }
+}
+
+async function importAlone(task: ShellImport): Promise<ImportResult> {
+  // Other writes should not wait for a file that is refused at its end.
+  for await (const _ of readBatches(task.job, new ImportReport())) {
+    // Reading a batch checks its values.
+  }
+  try {
+    return await storeFile(task);
+  } catch (thrown) {
+    // A multi-primary member notices rows of other owners only at the commit, when the transaction can no longer move to the hub.
+    const { code, details } = asQuorateError(thrown);
+    if (code !== 'UNSUPPORTED_STATEMENT' || details?.['owner'] === undefined) {
+      throw thrown;
+    }
+    return await storeFile(task, detourToHub);
+  }
+}
+
+/** @param opening statements that run first in the transaction */
+async function storeFile(task: ShellImport, opening: readonly string[] = []): Promise<ImportResult> {
+  return await atomically(task, 'commit', async (run) => {
+    for (const sql of opening) {
+      await run([{ sql, parameters: [] }]);
+    }
+    const report = new ImportReport();
+    const store = new RowStore(task.job, run);
+    for await (const batch of readBatches(task.job, report)) {
+      await store.store(batch);
+    }
+    return { report, counts: store.counts };
+  });
 }
 
 /** Runs statements in the open transaction if there is one, `atOnce` at a time. */
