@@ -46,6 +46,9 @@ const sqlitePattern = new RegExp(String.raw`^(?:\d{4}-\d\d-\d\d(?:[ T]${sqliteTi
 
 const monthNames = 'january february march april may june july august september october november december'.split(' ');
 
+/** The first day of the year 1. */
+const firstJulianDay = 1_721_425.5;
+
 /** Whether a declared type is one for dates. */
 export function isDateType(type: string): boolean {
   return /^(?:DATE|(?:SMALL)?DATETIME\w*|TIMESTAMP\w*)\b/i.test(type);
@@ -98,8 +101,9 @@ export function provenOrder(text: string): { readonly separator: string; readonl
  */
 export function isTimeNumber(text: string): boolean {
   const number = Number(text);
-  const isDigitsOfDate = /^(?:(?:19|20)\d\d[01]\d[0-3]\d(?:\d{6})?|[0-3]\d[0-3]\d(?:19|20)\d\d)$/.test(text);
-  return (number <= 0 || number >= 1e6) && !isDigitsOfDate;
+  const isDigitsOfDate =
+    /^(?:(?:19|20)\d\d(?:0\d|1[0-2])[0-3]\d(?:[0-2]\d(?:[0-5]\d){1,2})?|[0-3]?\d[0-3]\d(?:19|20)\d\d)$/.test(text);
+  return (number <= 0 || number >= firstJulianDay) && !isDigitsOfDate;
 }
 
 function partsOf(text: string): DateParts | undefined {

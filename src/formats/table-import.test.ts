@@ -499,7 +499,17 @@ test('the whole column decides the order of day and month, and an unclear date i
   for (const others of [[], ['23/11/2026', '11/23/2026'], ['23.11.2026'], ['31/02/2026']]) {
     await assert.rejects(stored('DATE', ['01/02/2026', ...others]), { message: /^line 2: .* the day or the month/ });
   }
-  const numbers = ['46349', '46349.5', '2026', '20261123', '20261123140500'];
+  const numbers = [
+    '46349',
+    '46349.5',
+    '2026',
+    '20261123',
+    '20261123140500',
+    '202611231405',
+
+    '1122026',
+    '3122026',
+  ];
   const texts = ['23/11/26', '2026-02-30', '0000-00-00', '2026-11', '2026-11-23 25:00', '2026-11-23 14:05 CST', 'soon'];
   for (const text of [...numbers, ...texts]) {
     await assert.rejects(stored('DATE', [text]), { message: /^line 2: .* in column v /, hint: /YYYY-MM-DD/ }, text);

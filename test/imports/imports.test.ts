@@ -66,6 +66,14 @@ describe('imports', () => {
       return (await shell(`.import ${file} people ${flags.filter(Boolean).join(' ')}`)).stderr;
     }));
 
+  test('the shell keeps a whole REAL apart from an INTEGER in a column without a type', async () => {
+    await server.execute('defaultdb', 'CREATE TABLE untyped (value)');
+    await shell(`.import ${await save('reals.csv', 'value\n7.0\n7\n')} untyped`);
+    await shell(`.import ${await save('reals.json', '[{"value":7.0},{"value":7}]')} untyped`);
+    const types = await server.query('defaultdb', 'SELECT typeof(value) FROM untyped');
+    assert.deepEqual(types.flat(), ['real', 'integer', 'real', 'integer']);
+  });
+
   async function choose(page: Page, file: string, table = 'people'): Promise<void> {
     await page.goto(`${server.httpUrl}/#/data/defaultdb/${table}`);
     await page.getByRole('combobox', { name: 'File' }).selectOption('import');

@@ -108,7 +108,7 @@ export class ShellSession implements ScriptConnection<Rows>, Disposable {
     await this.streams.drained?.();
   }
 
-  /** Runs a statement, in the transaction if one is open. */
+  /** Runs a statement, in the transaction if one is open. A parameter that is a number is a REAL, and a bigint an INTEGER. */
   async query(sql: string, signal: AbortSignal, parameters?: SqlParameters): Promise<Rows> {
     const kind = classifyStatement(sql);
     if (kind === 'schema') {
@@ -128,10 +128,11 @@ export class ShellSession implements ScriptConnection<Rows>, Disposable {
         return this.#settings.resultOfPragma(setting);
       }
     }
+    const statement = { sql, parameters, exactNumbers: true };
     if (inTransaction) {
-      return await this.transaction.run({ sql, parameters }, signal);
+      return await this.transaction.run(statement, signal);
     }
-    const [result] = await this.runTogether([{ sql, parameters }], signal);
+    const [result] = await this.runTogether([statement], signal);
     return result ?? noRows;
   }
 
