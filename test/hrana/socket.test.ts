@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { recheckIntervalMs } from '../../src/server/hrana/hrana-sockets.ts';
+import { recheckIntervalMs } from '../../src/server/hrana/socket-connection.ts';
 import { startHranaServer } from '../hrana-server.ts';
 import { until } from '../until.ts';
 import { batch, execute, type Json, RawHttp, RawSocket } from './raw-client.ts';

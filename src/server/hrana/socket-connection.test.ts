@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { test } from 'node:test';
 import type { HranaContext } from './hrana-context.ts';
-import { SocketConnection } from './hrana-sockets.ts';
+import { SocketConnection } from './socket-connection.ts';
 
 /** A connection on which nothing comes but what a test says, and the timers that it has started. */
 function connection() {
