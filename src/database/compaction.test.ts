@@ -82,7 +82,9 @@ test('a replica follows the mode of auto-vacuum, and frees its pages with the pr
   assert.deepEqual(await after('INSERT INTO t VALUES (1)', 'PRAGMA incremental_vacuum', 'DELETE FROM t'), [2, false]);
   assert.deepEqual(await after('VACUUM'), [2, false]);
   assert.deepEqual(await after('PRAGMA auto_vacuum = FULL', ...freeSomePages), [1, false]);
-  await assert.rejects(after('PRAGMA auto_vacuum = NONE'), { code: 'UNSUPPORTED_STATEMENT', hint: /VACUUM/ });
+  assert.deepEqual(await after('PRAGMA auto_vacuum = NONE'), [1, false]);
+  assert.deepEqual(await after('VACUUM'), [0, false]);
+  assert.deepEqual(await after('PRAGMA auto_vacuum = FULL', 'VACUUM'), [1, false]);
   assert.deepEqual(await after('PRAGMA auto_vacuum = NONE', 'VACUUM'), [0, false]);
   assert.equal(await contentDigest(replica), await contentDigest(primary));
 });

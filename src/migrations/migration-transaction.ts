@@ -56,6 +56,8 @@ export function migrationTransaction(
   return [
     // SQLite ignores the pragma inside a transaction, but Quorate applies one that comes first.
     `PRAGMA foreign_keys = ${hasKeysOff ? 'OFF' : 'ON'}`,
+    // The mode takes effect only while the database has no table, not even that of the history.
+    ...migration.statements.filter((sql) => pragmaOf(sql)?.name === 'auto_vacuum'),
     ...(needsHub ? detourToHub : []),
     ...guardedHistory(folder, history),
     ...before,

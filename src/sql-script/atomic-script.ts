@@ -73,7 +73,12 @@ export class AtomicScript {
   }
 
   #takeLeadingPragma(statement: ScriptStatement): readonly ScriptStatement[] {
-    if (pragmaOf(statement.sql)?.name === 'foreign_keys') {
+    // These work only outside a transaction, and a rollback does not undo them.
+    const name = pragmaOf(statement.sql)?.name;
+    if (name === 'wal_checkpoint' || name === 'auto_vacuum') {
+      return [statement];
+    }
+    if (name === 'foreign_keys') {
       return [implicit(statement.sql, statement)];
     }
     if (this.#leadingPragmas.push(statement) > maxLeadingPragmas) {

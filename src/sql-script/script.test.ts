@@ -103,3 +103,10 @@ test('an atomic script commits once, at its end, and only if its own transaction
     assert.deepEqual([other.transaction.state, other.sent.includes('commit')], ['none', false], broken);
   }
 });
+
+test('an atomic script maintains the file before its transaction begins', async () => {
+  const { submit, sent } = newConsole();
+  const pragmas = ['PRAGMA auto_vacuum = FULL', 'PRAGMA wal_checkpoint'];
+  assert.equal(await submit(`${pragmas.join(';')}; a; bad`, atomic), 'committed, committed, rolled back, failed');
+  assert.deepEqual(sent, [...pragmas, 'begin', 'a', 'bad']);
+});

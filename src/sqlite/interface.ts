@@ -264,6 +264,7 @@ export {
   enforcesForeignKeys,
   isClientScopedPragma,
   isFileMaintenance,
+  noOpSql,
 } from './sql/pragmas.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';
 export { sqlWithoutValues } from './sql/sql-without-values.ts';

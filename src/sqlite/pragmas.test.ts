@@ -133,6 +133,22 @@ test('the limits and the distrust of one client do not hold for the next one', (
   pair.assertEqual();
 });
 
+test('a schema that needs trust is refused without it, and not reported as corrupt', () => {
+  using pair = new ReplicatedPair();
+  const distrust = 'PRAGMA trusted_schema = OFF';
+  const refusal = { code: 'UNSUPPORTED_STATEMENT', message: /trusted_schema = OFF/ };
+  pair.run('CREATE TABLE t (a)', 'CREATE VIEW v AS SELECT soundex(a) FROM t');
+  assert.throws(() => pair.run(distrust, 'INSERT INTO t SELECT * FROM v'), refusal);
+  pair.run('CREATE INDEX i ON t (soundex(a))');
+  assert.throws(() => pair.run(distrust, 'CREATE TABLE u (a)', 'ALTER TABLE u RENAME TO w'), refusal);
+  using reader = ReadConnection.open(pair.primaryFile);
+  pair.run('CREATE TABLE u (a)');
+  const read = 'SELECT * FROM u';
+  assert.throws(() => reader.query({ sql: read, distrustsSchema: true }), refusal);
+  assert.deepEqual(reader.query({ sql: read }).rows, []);
+  pair.assertEqual();
+});
+
 test('a pragma of one client never holds for the next one, however it was sent', () => {
   using pair = new ReplicatedPair();
   const { primary } = pair;

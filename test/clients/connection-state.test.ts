@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
+import { createClient } from '@libsql/client';
 import { connect } from '@tursodatabase/serverless';
 import { sql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/libsql';
@@ -64,6 +65,33 @@ for (const kind of [...transports, 'following'] as const) {
     await assert.rejects(client.execute('SELECT * FROM never'), /no such table/);
   });
 }
+
+for (const kind of clientKinds) {
+  test(`${kind}: a program that tunes its existing database at every start keeps running`, async (t) => {
+    const client = await openClient(hrana, kind, `tuned-${kind}`, t);
+    const mode = async () => (await client.execute('PRAGMA auto_vacuum')).rows[0]?.[0];
+    await client.executeMultiple(schema);
+    await client.execute('PRAGMA journal_size_limit = 6144000');
+    await client.execute('PRAGMA auto_vacuum = INCREMENTAL');
+    await client.executeMultiple('PRAGMA journal_size_limit = 6144000; PRAGMA auto_vacuum = INCREMENTAL');
+    assert.equal(await mode(), 0);
+    await client.execute('VACUUM');
+    assert.equal(await mode(), 2);
+  });
+}
+
+test('a client that may only read can set the mode of auto-vacuum, which has no effect', async (t) => {
+  const writer = await openClient(hrana, 'http', 'read-only', t);
+  await writer.executeMultiple(schema);
+  const { users } = await hrana.server.client();
+  const scope = [{ permission: 'read', database: 'read-only' }];
+  const { token } = await users.createToken({ user: 'admin', scope, ttlMs: 0 });
+  const reader = createClient({ url: hrana.url('http', 'read-only'), authToken: token });
+  t.after(() => reader.close());
+  await reader.execute('PRAGMA auto_vacuum = FULL');
+  await writer.execute('VACUUM');
+  assert.equal((await reader.execute('PRAGMA auto_vacuum')).rows[0]?.[0], 0);
+});
 
 test('quorate/client: a pragma of a transaction does not reach the next user of its stream', async (t) => {
   const client = await openClient(hrana, 'following', 'pooled', t);

@@ -337,3 +337,9 @@ test('the databases of a node that does not answer are given up after a few, and
     },
   );
 });
+
+test('the first migration can choose the mode of auto-vacuum', async (t) => {
+  const database = await newDatabase();
+  await migrate(database, folderWith(t, { '1.sql': `PRAGMA auto_vacuum = INCREMENTAL; ${createUsers}` }));
+  assert.equal((await database.get('PRAGMA auto_vacuum'))?.['auto_vacuum'], 2);
+});

@@ -127,6 +127,14 @@ describe('a script that breaks off', () => {
     });
   });
 
+  test('a piped script can begin with pragmas that SQLite refuses or ignores in a transaction', async () => {
+    await client.createDatabase({ database: 'piped', role: '' });
+    const input = 'PRAGMA auto_vacuum = INCREMENTAL; PRAGMA wal_checkpoint; BEGIN; CREATE TABLE t (a); COMMIT;';
+    const { exitCode, stderr } = await run(['query', 'piped', '-'], { input });
+    assert.equal(exitCode, 0, stderr);
+    assert.equal(Number((await server.query('piped', 'PRAGMA auto_vacuum'))[0]?.[0]), 2);
+  });
+
   test('each command names the missing COMMIT or RELEASE, and changes nothing', async () => {
     await served.batch(setup);
     const begun = 'BEGIN;\nDELETE FROM t;\n';

@@ -2,7 +2,6 @@
  * The work of a request that SQLite does only outside transactions: VACUUM, and at the start of the request, a checkpoint or the mode of
  * auto-vacuum for a new database. The primary does it between two batches.
  */
-import { QuorateError } from '../../errors/interface.ts';
 import {
   type AutoVacuumMode,
   autoVacuumModeOf,
@@ -42,31 +41,37 @@ function leadingPragmas(statements: readonly Statement[]): readonly PragmaCall[]
   return calls;
 }
 
-/** @throws QuorateError UNSUPPORTED_STATEMENT for a mode that needs a later VACUUM, if the client cannot keep it until then */
-export function planMaintenance(
-  connection: PrimaryConnection,
-  { statements, pragmas }: Pick<PendingTransaction, 'statements' | 'pragmas'>,
-): MaintenancePlan {
-  const leading = leadingPragmas(statements);
-  const argument = leading.findLast((call) => call.name === 'auto_vacuum' && isFileMaintenance(call))?.argument;
-  const autoVacuum = typeof argument === 'string' ? autoVacuumModeOf(argument) : undefined;
-  if (isCompaction(statements)) {
-    return { kind: 'vacuum', autoVacuum: autoVacuum ?? pragmas?.autoVacuum };
+/** Decides what a request does to the file. */
+export class MaintenancePlanner {
+  /**
+   * The mode for the next VACUUM of each user whose client has no connection that could keep it. Programs set the mode at every start, so
+   * refusing it would stop them.
+   */
+  readonly #nextModes = new Map<string | undefined, AutoVacuumMode>();
+
+  plan(
+    connection: PrimaryConnection,
+    { statements, pragmas, user }: Pick<PendingTransaction, 'statements' | 'pragmas' | 'user'>,
+  ): MaintenancePlan {
+    const leading = leadingPragmas(statements);
+    const argument = leading.findLast((call) => call.name === 'auto_vacuum' && isFileMaintenance(call))?.argument;
+    const autoVacuum = typeof argument === 'string' ? autoVacuumModeOf(argument) : undefined;
+    if (isCompaction(statements)) {
+      const mode = autoVacuum ?? pragmas?.autoVacuum ?? this.#nextModes.get(user);
+      this.#nextModes.delete(user);
+      return { kind: 'vacuum', autoVacuum: mode };
+    }
+    if (autoVacuum === undefined) {
+      return { kind: 'none' };
+    }
+    const change = connection.autoVacuumChange(autoVacuum);
+    if (change === 'next-vacuum' && pragmas?.autoVacuum !== autoVacuum) {
+      this.#nextModes.set(user, autoVacuum);
+    } else {
+      this.#nextModes.delete(user);
+    }
+    return change === 'rebuild' ? { kind: 'new-mode', autoVacuum } : { kind: 'none' };
   }
-  if (autoVacuum === undefined) {
-    return { kind: 'none' };
-  }
-  const change = connection.autoVacuumChange(autoVacuum);
-  if (change === 'next-vacuum' && leading.length === statements.length && pragmas?.autoVacuum !== autoVacuum) {
-    throw new QuorateError(
-      'UNSUPPORTED_STATEMENT',
-      'the database has tables, so PRAGMA auto_vacuum needs a VACUUM on the same connection',
-      {
-        hint: `Send both in one exec() of quorate/client, or run: quorate shell DATABASE "PRAGMA auto_vacuum = ${argument}; VACUUM"`,
-      },
-    );
-  }
-  return change === 'rebuild' ? { kind: 'new-mode', autoVacuum } : { kind: 'none' };
 }
 
 /** Runs the checkpoints at the start of a request, and replaces each with a query for its result. */

@@ -42,7 +42,7 @@ import type { PendingCall, WriterRole, WriterServices } from '../writer/writer-r
 import { AckMonitor } from './ack-monitor.ts';
 import { defaultAckSettings, maxAckRuleAfter, queuedAckRuleAfter } from './acks.ts';
 import { startTerm } from './empty-records.ts';
-import { type MaintenancePlan, needsMaintenance, planMaintenance, withCheckpointsDone } from './file-maintenance.ts';
+import { type MaintenancePlan, MaintenancePlanner, needsMaintenance, withCheckpointsDone } from './file-maintenance.ts';
 import { EndReasons, InteractiveSession } from './interactive-session.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
 import { PrimaryPipeline } from './primary-pipeline.ts';
@@ -81,6 +81,7 @@ export class PrimaryRole implements WriterRole {
   readonly #endReasons = new EndReasons();
   readonly #acks: AckMonitor;
   readonly #lease: Lease;
+  readonly #maintenance = new MaintenancePlanner();
   readonly #pause: WritePause;
   #timeoutTimer: Timer | undefined;
 
@@ -405,7 +406,7 @@ export class PrimaryRole implements WriterRole {
     let pending: PendingTransaction;
     let plan: MaintenancePlan;
     try {
-      plan = planMaintenance(connection, request);
+      plan = this.#maintenance.plan(connection, request);
       pending = { ...request, statements: withCheckpointsDone(request.statements, this.#services.checkpoint) };
       if (plan.kind !== 'none') {
         this.#compact(connection, request, plan.autoVacuum);

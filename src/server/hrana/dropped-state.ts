@@ -69,5 +69,5 @@ function leavesPragmas(texts: readonly StatementText[], pragmas?: TransactionPra
       settings.transactionEnded();
     }
   }
-  return !settings.isDefault;
+  return settings.affectsStatements;
 }

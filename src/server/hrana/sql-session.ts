@@ -7,6 +7,7 @@ import {
   countersAfter,
   countersAfterFailure,
   leavesTransactionOpen,
+  noOpSql,
   pragmaOf,
   type Statement,
   type StatementDescription,
@@ -108,7 +109,7 @@ export class SqlSession {
 
   /** Whether the session has state that a new one would not have. */
   get holdsState(): boolean {
-    return this.#state.kind !== 'autocommit' || !this.#settings.isDefault;
+    return this.#state.kind !== 'autocommit' || this.#settings.affectsStatements;
   }
 
   /** Whether a batch can run as one transaction. */
@@ -439,8 +440,13 @@ export class SqlSession {
           extension,
         );
       } catch (error) {
-        if (readOnly || asQuorateError(error).code !== 'READ_ONLY_QUERY') {
+        const { code, details } = asQuorateError(error);
+        if (readOnly || code !== 'READ_ONLY_QUERY') {
           throw error;
+        }
+        // A client that may not write can never run that VACUUM, so the statement has no effect in SQLite either.
+        if (details?.['onlyPreparesVacuum'] === true && !this.#access.identity.may(this.#access.name, 'write')) {
+          return only(await this.#access.read([{ sql: noOpSql }], { signal: this.signal, consistency }), extension);
         }
         // The statement writes after all.
       }

@@ -524,6 +524,7 @@ export class ReadConnection implements Disposable {
     return pragmaToRun(text, { writes: false });
   }
 
+  /** @throws QuorateError READ_ONLY_QUERY for a mode of auto-vacuum that only the writer can keep for the next VACUUM */
   #needsWriter(pragma: PragmaCall, { keepsSettings }: { readonly keepsSettings: boolean }): boolean {
     const { name, argument } = pragma;
     if (name === 'trusted_schema') {
@@ -535,7 +536,10 @@ export class ReadConnection implements Disposable {
     }
     // Programs set the mode on every connection, also on those that cannot write.
     const change = autoVacuumChange(this.#db, autoVacuumModeOf(argument ?? ''));
-    return change !== 'none' && !(change === 'next-vacuum' && keepsSettings);
+    if (change === 'next-vacuum' && !keepsSettings) {
+      throw readOnlyRefusal('PRAGMA auto_vacuum needs the writer', { onlyPreparesVacuum: true });
+    }
+    return change === 'switch' || change === 'rebuild';
   }
 
   /**
@@ -592,9 +596,10 @@ function createCounterFunctions(counters: { readonly current: ConnectionCounters
   return counterFunctions(() => counters.current);
 }
 
-function readOnlyRefusal(what = 'the statement writes'): QuorateError {
+function readOnlyRefusal(what = 'the statement writes', details?: QuorateError['details']): QuorateError {
   return new QuorateError('READ_ONLY_QUERY', `${what}, but only reads are allowed here`, {
     hint: 'Use run(), which can also return rows.',
+    details,
   });
 }
 

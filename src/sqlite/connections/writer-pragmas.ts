@@ -7,6 +7,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { isPragmaValueOn, type PragmaCall, pragmaOf, singleStatement } from '../../sql-text/interface.ts';
 import type { ClientTransaction } from '../capture/client-transaction.ts';
 import { calledFunctions } from '../driver/program-functions.ts';
+import { soundexName } from '../driver/soundex.ts';
 import type { Statement, TransactionPragmas } from '../driver/types.ts';
 import { autoVacuumChange, autoVacuumModeOf, autoVacuumModes, readAutoVacuumMode } from '../files/auto-vacuum.ts';
 import type { WritingConnection } from '../files/writing-connection.ts';
@@ -27,6 +28,8 @@ interface WriterPragmasOptions {
 
 /** https://www.sqlite.org/rescode.html#locked */
 const lockedCode = 6;
+
+const ownFunctionNames: ReadonlySet<string> = new Set([...vectorFunctionNames, soundexName]);
 
 export class WriterPragmas {
   readonly #options: WriterPragmasOptions;
@@ -134,7 +137,7 @@ export class WriterPragmas {
     if (!isTrusted && this.#callsOwnFunctions()) {
       throw new QuorateError(
         'UNSUPPORTED_STATEMENT',
-        'cannot write with PRAGMA trusted_schema = OFF: the schema needs functions for vectors or several primaries',
+        'cannot write with PRAGMA trusted_schema = OFF: the schema needs soundex(), or functions for vectors or several primaries',
         { hint: 'Leave it on, and define your functions with directOnly, which keeps them out of the schema, too.' },
       );
     }
@@ -153,7 +156,7 @@ export class WriterPragmas {
     const definitions = db.prepare("SELECT sql FROM main.sqlite_schema WHERE type IN ('table', 'index')").all();
     if (
       isMultiPrimary ||
-      definitions.some(({ sql }) => !calledFunctions(String(sql)).isDisjointFrom(vectorFunctionNames))
+      definitions.some(({ sql }) => !calledFunctions(String(sql)).isDisjointFrom(ownFunctionNames))
     ) {
       return true;
     }

@@ -183,7 +183,30 @@ export function isDiskFull(error: unknown): boolean {
   return code === 'DISK_FULL';
 }
 
+/**
+ * SQLite's error for a function that Quorate defines in JavaScript, which node:sqlite cannot declare innocuous. If an index or a column
+ * calls it, SQLite reports a malformed schema, although the file is intact.
+ */
+const distrustedFunctionPattern =
+  /unsafe use of (soundex|changes|total_changes|_quorate_total|last_insert_rowid|vector(?:32|64|_\w+)?)\(\)/;
+
+function distrustedFunctionError(name: string, cause: SqliteError): QuorateError {
+  const shown = name === '_quorate_total' ? 'total_changes' : name;
+  return new QuorateError(
+    'UNSUPPORTED_STATEMENT',
+    `the schema cannot call ${shown}() with PRAGMA trusted_schema = OFF`,
+    {
+      cause,
+      hint: 'Leave it on, and define your functions with directOnly, which keeps them out of the schema, too.',
+    },
+  );
+}
+
 function fromResultCode(error: SqliteError, source: ErrorSource | undefined): QuorateError {
+  const distrusted = distrustedFunctionPattern.exec(error.message)?.[1];
+  if (distrusted !== undefined) {
+    return distrustedFunctionError(distrusted, error);
+  }
   const code = errorCodesByExtendedCode[error.errcode] ?? errorCodesByResultCode[error.errcode & 0xff] ?? 'SQL_ERROR';
   const sqliteCode = constraintNames[error.errcode] ?? error.errstr;
   return new QuorateError(code, withVectorMessage(withIoLocation(error, source)), {

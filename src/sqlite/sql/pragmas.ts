@@ -362,9 +362,14 @@ export class ConnectionSettings {
   }
 
   get isDefault(): boolean {
+    return !this.affectsStatements && !this.#limitsWal;
+  }
+
+  /** Whether a statement could have another effect without these settings. A client of a server cannot see the size of its WAL. */
+  get affectsStatements(): boolean {
     const hasDefaultRules = this.#foreignKeys && !this.#legacyAlterTable && !this.#deferForeignKeys;
-    const hasLimits = this.#maxPageCount < highestPageCount || this.#limitsWal;
-    return hasDefaultRules && !hasLimits && this.#trustedSchema && this.#autoVacuum === undefined;
+    const limitsPages = this.#maxPageCount < highestPageCount;
+    return !hasDefaultRules || limitsPages || !this.#trustedSchema || this.#autoVacuum !== undefined;
   }
 
   /** The writer keeps to a limit of its own anyway. */
