@@ -293,22 +293,28 @@ describe('the data in the dashboard', { skip }, () => {
       `--webhook=${url}`,
       `--secret-file=${secret}`,
       '--retry-for=1ms',
-      '--dead-letters',
     ];
-    const sender = spawn(process.execPath, [...nodeFlags, program, 'changes', 'defaultdb', ...options], {
-      env: { ...process.env, ...env },
-      stdio: ['ignore', 'ignore', 'pipe'],
-    });
-    t.after(() => sender.kill('SIGKILL'));
-    await once(sender.stderr, 'data');
+    const startSender = async (...flags: string[]) => {
+      const child = spawn(process.execPath, [...nodeFlags, program, 'changes', 'defaultdb', ...options, ...flags], {
+        env: { ...process.env, ...env },
+        stdio: ['ignore', 'ignore', 'pipe'],
+      });
+      t.after(() => child.kill('SIGKILL'));
+      await once(child.stderr, 'data');
+      return child;
+    };
+    const blocked = await startSender();
 
     const { page, faults } = await browser.logIn(t, server);
     await page.goto(`${server.httpUrl}/#/streams/defaultdb`);
     await server.execute('defaultdb', "INSERT INTO maker VALUES (8, 'Alessi')");
     await page.getByRole('row', { name: /^mail .* HTTP 422 .* since/ }).waitFor();
+    assert.match((await run(['consumer', 'list', 'defaultdb'])).stdout, /mail .*HTTP 422/);
+    blocked.kill();
+    await once(blocked, 'exit');
+    const sender = await startSender('--dead-letters');
     const refused = page.getByRole('region', { name: 'Dead letters' }).getByRole('row', { name: /mail .* HTTP 422/ });
     await refused.waitFor();
-    assert.match((await run(['consumer', 'list', 'defaultdb'])).stdout, /mail .*HTTP 422/);
     await assertAccessible(page);
     const { width = 0, height = 0 } = page.viewportSize() ?? {};
     for (const visible of [390, width]) {

@@ -82,7 +82,7 @@ export function sharedBackupError(name: string, directories: readonly string[]):
     'INVALID_ARGUMENT',
     `${directories.map(ownFileOf).join(' and ')} would both be backed up as ${name}`,
     {
-      hint: 'If both are meant to be one database, move the older file with its data directory. Otherwise set QUORATE_ROOT to a directory that contains all files, or give each file a backup-to of its own; see docs/better-sqlite3.md.',
+      hint: 'Set QUORATE_ROOT to a directory that contains all files, or give each file a backup-to of its own; see docs/better-sqlite3.md. If both are one database, move the older file with its data directory instead.',
     },
   );
 }
