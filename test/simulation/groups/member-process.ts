@@ -17,6 +17,7 @@ import type { UpstreamClients } from '../../../src/node/catalog/upstream/upstrea
 import { Activity } from '../../../src/node/clients/activity/activity.ts';
 import type { Node } from '../../../src/node/interface.ts';
 import { Groups, type GroupsOptions } from '../../../src/node/topology/groups/groups.ts';
+import { awaitContent, awaitsContent } from '../../../src/node/topology/groups/pending-content.ts';
 import { RoleHooks } from '../../../src/node/topology/membership/role-hooks.ts';
 import type { GrpcGroupPeers } from '../../../src/node/topology/peers/group-peers.ts';
 import { StandaloneView } from '../../../src/node/topology/routing/cluster-view.ts';
@@ -281,7 +282,8 @@ export class MemberProcess implements HostedProcess {
       databases,
       groups,
       requireGroups: () => groups,
-      awaitContent: async (database) => await groups.policy.gate.wait(database, { limitMs: groupWriteWaitMs }),
+      awaitsContent: (database) => awaitsContent({ runtime, databases, groups }, database),
+      awaitContent: (database) => awaitContent({ runtime, databases, groups }, database, groupWriteWaitMs),
       requirePlacement,
       sqlProxy: this.#sqlProxy,
       isReady: true,

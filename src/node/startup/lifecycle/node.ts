@@ -14,7 +14,7 @@ import {
   DirectConnectionBudget,
   GrpcReplicationTransport,
 } from '../../../replication/interface.ts';
-import { backgroundWork, holdsInTime, type Runtime, Slots } from '../../../runtime/interface.ts';
+import { backgroundWork, type Runtime, Slots } from '../../../runtime/interface.ts';
 import { cutsTextAtNul, missingExtension } from '../../../sqlite/interface.ts';
 import {
   type CertificateStatus,
@@ -68,6 +68,7 @@ import { checkReplicationFlags } from '../../topology/following/replication-flag
 import { ServerFollower, stopFollowing } from '../../topology/following/server-follower.ts';
 import { ClusterBackups } from '../../topology/groups/cluster-backups.ts';
 import type { Groups } from '../../topology/groups/groups.ts';
+import { awaitContent, awaitsContent } from '../../topology/groups/pending-content.ts';
 import type { Placement } from '../../topology/placement/placement.ts';
 import { setCopyAside } from '../../topology/placement/released-copies.ts';
 import { ReleasedFolders } from '../../topology/placement/released-folders.ts';
@@ -84,9 +85,6 @@ import { chooseMode, requireAdmission } from './choose-mode.ts';
 
 /** Default interval of polling a followed server for new databases, in milliseconds. */
 const defaultDiscoveryIntervalMs = 2_000;
-
-/** How often a request looks whether its database has been created, in milliseconds. */
-const creationTickMs = 10;
 
 /** What is opened before a node is built. */
 interface OpenedParts {
@@ -733,22 +731,12 @@ export class Node implements AsyncDisposable {
 
   /** Whether a request must call `awaitContent` first. */
   awaitsContent(database: string): boolean {
-    return this.#groups?.policy.gate.isOpen(database) === false || this.#isBeingCreated(database);
+    return awaitsContent(this, database);
   }
 
-  /**
-   * Waits for a database that is being created, here or on another node, or that this node has yet to get from its bucket.
-   * @throws QuorateError UNAVAILABLE with the reason if the bucket takes too long. After a creation that does, the request meets the
-   *   database as it is.
-   */
+  /** Waits for a database that is being created, or that is still in the bucket. @throws QuorateError UNAVAILABLE with the reason */
   async awaitContent(database: string): Promise<void> {
-    const limitMs = this.options.limits.groupWriteWaitMs;
-    await holdsInTime(this.runtime, { limitMs, tickMs: creationTickMs }, () => !this.#isBeingCreated(database));
-    await this.#groups?.policy.gate.wait(database, { limitMs });
-  }
-
-  #isBeingCreated(database: string): boolean {
-    return this.databases.isCreating(database) || this.#groups?.creator.awaitsCopy(database) === true;
+    await awaitContent(this, database, this.options.limits.groupWriteWaitMs);
   }
 
   /** See `ClusterMode`. */
