@@ -14,6 +14,9 @@ import type { ReplicaTraces, TracedArrival } from '../writer/write-trace.ts';
 import type { WriterServices } from '../writer/writer-role.ts';
 import type { MismatchTolerance, RepairOutcome } from './repair.ts';
 
+/** Size up to which a compaction takes about a second. */
+const maxAwaitedCompactionBytes = 64 * 1024 * 1024;
+
 interface ReplicaPipelineOptions extends WriterServices {
   readonly connection: ReplicaConnection;
   readonly log: TransactionLog;
@@ -217,7 +220,7 @@ export class ReplicaPipeline {
       const last = this.#apply(records());
       this.#incompleteAtTxId = stop.isAtEnd === true && last?.txId !== commit ? commit : undefined;
       if (last !== undefined) {
-        this.#followAutoVacuum();
+        this.#compactBeforePublishing();
         positions.publishApplied(last, connection);
         positions.set('appliedBytes', log.recordBytesAt(last.txId));
         this.#unapplied = this.#newUnappliedRecords();
@@ -353,7 +356,7 @@ export class ReplicaPipeline {
       if (last !== undefined) {
         positions.timings.observeMs('apply', sinceMs, clock.monotonicMs());
         traces.recordApplied(slice, sinceMs);
-        this.#followAutoVacuum();
+        this.#compactBeforePublishing();
         positions.publishApplied(last, connection);
       }
       positions.set(
@@ -369,11 +372,19 @@ export class ReplicaPipeline {
     });
   }
 
-  /** Call this before the position is published, so that a client of this replica reads the mode that it has just set. */
-  #followAutoVacuum(): void {
-    const mode = this.#options.connection.consumeAutoVacuumRequest();
+  /**
+   * Lets a client of this replica read the mode that it has just set, and the size after its VACUUM. A large file is compacted only after
+   * the position is published, because that client would time out.
+   */
+  #compactBeforePublishing(): void {
+    const { connection, onCompacted } = this.#options;
+    const mode = connection.consumeAutoVacuumRequest();
     if (mode !== undefined) {
-      this.#options.onCompacted(mode);
+      onCompacted(mode);
+    }
+    if (connection.isCompactionRequested && connection.contentBytes <= maxAwaitedCompactionBytes) {
+      connection.consumeCompactionRequest();
+      onCompacted();
     }
   }
 

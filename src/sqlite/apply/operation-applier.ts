@@ -161,6 +161,10 @@ export class OperationApplier {
     }
   }
 
+  get isCompactionRequested(): boolean {
+    return this.#isCompactionDue;
+  }
+
   /** Whether a record since the last call says that the primary has compacted its file. */
   consumeCompactionRequest(): boolean {
     const due = this.#isCompactionDue;

@@ -153,6 +153,11 @@ export class ReplicaConnection extends WritingConnection {
     );
   }
 
+  /** Like `consumeCompactionRequest`, but keeps the flag. */
+  get isCompactionRequested(): boolean {
+    return this.#applier.isCompactionRequested;
+  }
+
   /** Whether an applied record says that the primary has compacted its file, so that this replica should, too. Resets the flag. */
   consumeCompactionRequest(): boolean {
     return this.#applier.consumeCompactionRequest();
