@@ -47,7 +47,7 @@ describe('SQLite files of other applications', () => {
       [
         dump,
         'DATABASE_CORRUPT',
-        /text, not a SQLite database.*\nhint: .*create wrong\. .*quorate shell wrong -c "\.import FILE TABLE".* quorate shell wrong < FILE/,
+        /text, not a SQLite database.*\nhint: .*create wrong\. .*quorate shell wrong -c "\.import FILE TABLE".* quorate query wrong - < FILE/,
       ],
       [fixture.root, 'INVALID_ARGUMENT', /is a folder/],
     ] as const) {

@@ -117,7 +117,7 @@ export function databaseClosingError(): QuorateError {
 export function transactionTimeout(limit: 'idle' | 'total', limitMs: number): QuorateError {
   const message = `the transaction exceeded its ${limit} time limit of ${limitMs} ms and was rolled back`;
   const slip =
-    'Inside db.transaction(async (tx) => …), write with tx: a write with db waits until the transaction times out.';
+    "Inside an ORM's db.transaction(), write with tx: a write with db waits until the transaction times out.";
   return new QuorateError('TRANSACTION_TIMEOUT', message, {
     hint: `${slip} Otherwise keep transactions short, or raise transaction-${limit}-timeout.`,
     details: { limitMs },
