@@ -227,14 +227,17 @@ test('a database whose creation or restore is refused leaves no backup', async (
 });
 
 test('nobody writes to a database whose group is not made yet', async (t) => {
-  const fixture = new GroupFixture(t);
-  await (await fixture.start('one', '--join')).stop();
+  const fixture = new GroupFixture(t, []);
+  const local = ['--coordinator=local', `--coordinator-dir=${fixture.root}/coordinator`];
+  await (await fixture.start('one', '--join', ...local)).stop();
   // The coordinator never answers, so the creation waits for a while.
   const silent = createServer((socket) => t.after(() => socket.destroy())).listen(0, '127.0.0.1');
   t.after(() => silent.close());
   await once(silent, 'listening');
   const { port } = silent.address() as AddressInfo;
-  const one = await fixture.start('one', '--join', '--coordinator=etcd', `--etcd-endpoints=http://127.0.0.1:${port}`);
+  const etcd = ['--coordinator=etcd', `--etcd-endpoints=http://127.0.0.1:${port}`];
+  // A request waits for the creation first. This is about what it meets when that wait has ended.
+  const one = await fixture.start('one', '--join', ...etcd, '--group-write-wait=1ms');
   const creating = create(one, 'early');
   const written = await eventually(
     () => one.execute('early', 'CREATE TABLE t (a)').then(String, ({ message }) => message as string),

@@ -76,7 +76,8 @@ async function awaitRival(node: Node, name: string, { code }: QuorateError): Pro
     return;
   }
   await node.awaitContent(name);
-  if (node.awaitsContent(name)) {
+  // This may still be undone. A group whose creator is lost keeps its name, although its content never arrives.
+  if (node.databases.isCreating(name)) {
     throw new QuorateError('UNAVAILABLE', `database ${name} is still being created`, { hint });
   }
   node.databases.checkNewName(name);

@@ -69,9 +69,9 @@ export class GroupCreator {
     return this.#starting.has(name);
   }
 
-  /** Whether the group of a database lists this node, which has yet to get the content and cannot pass requests on meanwhile. */
+  /** Whether the group of a database lists this node, which has yet to get the content from a running member, and cannot pass requests on. */
   awaitsCopy(name: string): boolean {
-    const { databases, coordination, identity, placement, automaticMembership } = this.#options;
+    const { databases, coordination, identity, placement, automaticMembership, isAlive } = this.#options;
     const copy = databases.find(name);
     // A bucket has a wait of its own, and nothing arrives in a copy that is unloaded or has failed.
     if (automaticMembership !== undefined || (copy && (copy.databaseId !== undefined || copy.state !== 'open'))) {
@@ -79,7 +79,9 @@ export class GroupCreator {
     }
     const { config } = coordination.map.group(name);
     const isListed = config?.members.some(({ nodeId, witness }) => nodeId === identity.nodeId && !witness) === true;
-    return isListed && config?.deleted !== true && placement?.isEnabled !== true;
+    const hasSource =
+      config?.members.some((member) => countsForAcks(member) && isAlive(member.nodeId) !== false) === true;
+    return isListed && hasSource && config?.deleted !== true && placement?.isEnabled !== true;
   }
 
   /** Creates a group for a primary of this node. @throws QuorateError WRONG_ROLE, GROUP_EXISTS, COORDINATOR_UNAVAILABLE … */
